@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/internal/test/long"
@@ -283,11 +283,11 @@ func TestForeignOrNewerLocationIsRefused(t *testing.T) {
 
 // TestBackupFailsIfSlotsMigrate checks that a migration before or during a backup fails it, and that no objects are left.
 func TestBackupFailsIfSlotsMigrate(t *testing.T) {
-	for what, change := range map[string]func(int, *cluster.Document){
-		"a migration is in progress": func(_ int, d *cluster.Document) {
-			d.Migrations = []cluster.Migration{{ID: 1, From: 1, To: 2, Slots: []cluster.Range{{From: 1, To: 2}}, State: cluster.MigrationCopying}}
+	for what, change := range map[string]func(int, *metadata.Cluster){
+		"a migration is in progress": func(_ int, d *metadata.Cluster) {
+			d.Migrations = []metadata.Migration{{ID: 1, From: 1, To: 2, Slots: []metadata.Range{{From: 1, To: 2}}, State: metadata.MigrationCopying}}
 		},
-		"slots moved during the backup": func(calls int, d *cluster.Document) {
+		"slots moved during the backup": func(calls int, d *metadata.Cluster) {
 			if calls > 0 {
 				d.Shards[0].Slots[0].To--
 				d.Shards[1].Slots[0].From--
@@ -306,7 +306,7 @@ func TestBackupFailsIfSlotsMigrate(t *testing.T) {
 func TestBackupWaitsUntilANewShardIsBorn(t *testing.T) {
 	const unbornCalls = 3
 	from := newSource(t)
-	from.change = func(calls int, d *cluster.Document) { d.Shards[1].Born = calls >= unbornCalls }
+	from.change = func(calls int, d *metadata.Cluster) { d.Shards[1].Born = calls >= unbornCalls }
 	if _, err := backup.Take(t.Context(), from, &buckettest.Memory{}, options()); err != nil {
 		t.Fatal(err)
 	}
@@ -319,10 +319,10 @@ func TestBackupWaitsUntilANewShardIsBorn(t *testing.T) {
 func TestBackupRecordsTheFeatureLevelOfTheNodes(t *testing.T) {
 	for _, levels := range [][2]int{{3, 3}, {3, 4}} { // before and after the snapshots
 		from := newSource(t)
-		from.change = func(calls int, d *cluster.Document) {
+		from.change = func(calls int, d *metadata.Cluster) {
 			d.Nodes[0].FeatureLevel = levels[min(calls, 1)]
-			d.Nodes = append(d.Nodes[:1:1], cluster.Node{
-				ID: cluster.NodeID(strings.Repeat("b", 40)), Client: "127.0.0.1:3", Peer: "127.0.0.1:4", FeatureLevel: 5, State: cluster.NodeUp,
+			d.Nodes = append(d.Nodes[:1:1], metadata.Node{
+				ID: metadata.NodeID(strings.Repeat("b", 40)), Client: "127.0.0.1:3", Peer: "127.0.0.1:4", FeatureLevel: 5, State: metadata.NodeUp,
 			})
 		}
 		m, err := backup.Take(context.Background(), from, &buckettest.Memory{}, options())

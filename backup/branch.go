@@ -6,7 +6,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // The first chunk of a term names the entry that the term continues from, but a listing that starts at an abandoned backup does not
@@ -37,7 +37,7 @@ func (b Branch) abandons(at Position) bool { return trunk{b}.abandons(at) }
 // NeedsRecord reports whether PutBranch must precede the chunk that starts the branch. stored is the newest archived entry. A recovery
 // may also abandon a backup that is ahead of the archived log.
 func (b Branch) NeedsRecord(stored Position) bool {
-	return b.abandons(stored) || cluster.WasRecoveredBetween(b.Parent.Term, b.Term) && b.Parent.Index > 0
+	return b.abandons(stored) || metadata.WasRecoveredBetween(b.Parent.Term, b.Term) && b.Parent.Index > 0
 }
 
 func (b Branch) name(clusterID string, shard uint32) string {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/test/buckettest"
@@ -123,7 +123,7 @@ func (c *branchingCluster) backUp() string {
 // recoverShard continues a shard without its last entries, or empty if lost is negative.
 func (c *branchingCluster) recoverShard(shard uint32, lost int) {
 	s := c.shards[shard]
-	r := cluster.Recovery{Term: (s.term>>20 + 2) << 20}
+	r := metadata.Recovery{Term: (s.term>>20 + 2) << 20}
 	if lost < 0 {
 		s.log = append(s.log, datedEntry{Entry: backup.Entry{Index: r.EmptyIndex(), Term: r.Term}, date: c.now.UnixMilli() + 1000})
 	}
@@ -512,7 +512,7 @@ func TestShardIsRecoveredFromThePredecessorUpToTheOrigin(t *testing.T) {
 	c.advance(4)
 	c.backUp()
 	s.log, s.archived, s.stored = s.log[:kept], kept, backup.Position{}
-	origin := cluster.Origin{Cluster: c.cluster(), Shards: map[uint32]cluster.Position{1: cluster.Position(s.last().position())}}
+	origin := metadata.Origin{Cluster: c.cluster(), Shards: map[uint32]metadata.Position{1: metadata.Position(s.last().position())}}
 	c.source.md.ClusterID = strings.Repeat("d", 40)
 	target := backup.ShardTarget{Cluster: c.cluster(), Shard: 1, Seed: c.source.md.Seed}
 	if _, err := c.replayShard(c.bucket, target); !errors.Is(err, backup.ErrNoUsableBackup) {

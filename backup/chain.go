@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // This file is the planner. It decides which of a shard's stored objects form its history, and does no I/O. Restores, checks,
@@ -249,7 +249,7 @@ func (c *chain) runBetween(after, to Position) (*run, error) {
 
 // startsEmpty reports whether the run begins with an empty start.
 func (r *run) startsEmpty() bool {
-	return len(r.log) > 0 && cluster.IsEmptyStart(r.first.Index, r.first.Term)
+	return len(r.log) > 0 && metadata.IsEmptyStart(r.first.Index, r.first.Term)
 }
 
 // termAt returns the term of the entry at index. ok is false if the index is outside the run.

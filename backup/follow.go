@@ -8,7 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/logstream"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/lock"
 )
@@ -94,7 +95,7 @@ func (f *logFetcher) shardLogs() []*shardLog {
 func (f *logFetcher) finish(ctx context.Context) error {
 	f.stop()
 	m := f.job.manifest
-	var cut cluster.Cut
+	var cut metadata.Cut
 	if err := f.job.retryRequest(ctx, func() (err error) {
 		cut, err = f.job.source.Cut(ctx)
 		return err
@@ -127,7 +128,7 @@ var errLogIncomplete = errors.New("entries are missing at its end")
 
 // isLogLost reports whether an error means that retrying cannot recover the log.
 func isLogLost(err error) bool {
-	return errors.Is(err, errLogDiverged) || errors.Is(err, cluster.ErrLogGone)
+	return errors.Is(err, errLogDiverged) || errors.Is(err, logstream.ErrGone)
 }
 
 // errNotStored wraps bucket errors, which have been retried already.
@@ -178,7 +179,7 @@ func (f *logFetcher) fetchOnce(ctx context.Context, s *shardLog, to uint64) (tot
 		entries, size = nil, 0
 		return nil
 	}
-	err = cluster.DecodeLog(stream, s.last.Index+1, func(e cluster.LogEntry) error {
+	err = logstream.Decode(stream, s.last.Index+1, func(e logstream.Entry) error {
 		if e.Before != last.Term || e.Index > to {
 			return errLogDiverged
 		}

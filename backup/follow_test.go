@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/logstream"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
@@ -79,13 +80,13 @@ func TestBackupFailsIfLogMissesRestorePoint(t *testing.T) {
 // noRestorePointSource is a cluster that cannot create restore points.
 type noRestorePointSource struct{ *fakeSource }
 
-func (noRestorePointSource) Cut(context.Context) (cluster.Cut, error) {
-	return cluster.Cut{}, cluster.ErrNoRestorePoint
+func (noRestorePointSource) Cut(context.Context) (metadata.Cut, error) {
+	return metadata.Cut{}, metadata.ErrNoRestorePoint
 }
 
 func TestBackupFailsWithoutRestorePoint(t *testing.T) {
 	b := &buckettest.Memory{}
-	if _, err := backup.Take(context.Background(), noRestorePointSource{newSource(t)}, b, options()); !errors.Is(err, cluster.ErrNoRestorePoint) || len(b.Objects()) > 1 {
+	if _, err := backup.Take(context.Background(), noRestorePointSource{newSource(t)}, b, options()); !errors.Is(err, metadata.ErrNoRestorePoint) || len(b.Objects()) > 1 {
 		t.Errorf("%v, %d objects", err, len(b.Objects()))
 	}
 }
@@ -165,9 +166,9 @@ func (s *busySource) Snapshot(ctx context.Context, shard uint32) (io.ReadCloser,
 	return s.fakeSource.Snapshot(ctx, shard)
 }
 
-func (s *busySource) Cut(context.Context) (cluster.Cut, error) {
+func (s *busySource) Cut(context.Context) (metadata.Cut, error) {
 	at := s.last.Load()
-	return s.cutAt(cluster.Position{Index: at, Term: 2}), nil
+	return s.cutAt(metadata.Position{Index: at, Term: 2}), nil
 }
 
 func (s *busySource) Log(_ context.Context, shard uint32, from, to uint64) (io.ReadCloser, error) {
@@ -175,7 +176,7 @@ func (s *busySource) Log(_ context.Context, shard uint32, from, to uint64) (io.R
 		return nil, errors.New("too many log requests")
 	}
 	if s.truncated == shard {
-		return nil, fmt.Errorf("%w: shard %d", cluster.ErrLogGone, shard)
+		return nil, fmt.Errorf("%w: shard %d", logstream.ErrGone, shard)
 	}
 	if to == math.MaxUint64 {
 		to = s.last.Add(1)
@@ -212,7 +213,7 @@ func TestBackupFailsFastOnTruncatedLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, begun := &buckettest.Memory{}, time.Now()
 		_, err := backup.Take(context.Background(), from, b, options())
-		if !errors.Is(err, cluster.ErrLogGone) || time.Since(begun) > time.Minute || len(b.Objects()) > 1 {
+		if !errors.Is(err, logstream.ErrGone) || time.Since(begun) > time.Minute || len(b.Objects()) > 1 {
 			t.Errorf("after %v: %v, %d objects", time.Since(begun), err, len(b.Objects()))
 		}
 	})

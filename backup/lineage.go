@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // A restore or a recovery creates a cluster with a new ID, which usually backs up to the same location. It stores the
@@ -37,7 +37,7 @@ func (p *Location) PutPredecessor(ctx context.Context, clusterID, predecessorID 
 }
 
 // PutOrigin is PutPredecessor with the positions at which the shards have left the predecessor's logs.
-func (p *Location) PutOrigin(ctx context.Context, clusterID string, o cluster.Origin) error {
+func (p *Location) PutOrigin(ctx context.Context, clusterID string, o metadata.Origin) error {
 	if o.Shards != nil {
 		text, err := json.Marshal(o)
 		if err == nil {
@@ -51,7 +51,7 @@ func (p *Location) PutOrigin(ctx context.Context, clusterID string, o cluster.Or
 }
 
 // readOrigin returns what PutOrigin has recorded, or the zero value.
-func (p *Location) readOrigin(ctx context.Context, clusterID string) (o cluster.Origin, err error) {
+func (p *Location) readOrigin(ctx context.Context, clusterID string) (o metadata.Origin, err error) {
 	name := path.Join(clusterID, originName)
 	_, err = p.bucket.get(ctx, name, func(text []byte) error {
 		if err := json.Unmarshal(text, &o); err != nil || !clusterIDPattern.MatchString(o.Cluster) {

@@ -16,7 +16,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/arch"
@@ -35,7 +35,7 @@ type Manifest struct {
 	Begun        int64  `json:"begun"` // Unix milliseconds; every write acknowledged earlier is included
 	Ended        int64  `json:"ended"`
 	// Metadata is the cluster metadata, including the cluster ID, the hash seed and each shard's slots.
-	Metadata cluster.Document `json:"document"`
+	Metadata metadata.Cluster `json:"document"`
 	Shards   []Shard          `json:"shards"` // ordered by ID
 	// Marked is the time of the restore point at which the backup's logs end, in Unix milliseconds, or 0 if it has no
 	// logs.

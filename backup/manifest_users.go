@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // plainUsersFormat is the format of a manifest without SealedUsers.
@@ -29,14 +29,14 @@ func (k *keyring) sealUsers(m *Manifest) error {
 }
 
 // Metadata returns a copy of the backup's cluster metadata, including any encrypted users.
-func (p *Plan) Metadata() (cluster.Document, error) {
+func (p *Plan) Metadata() (metadata.Cluster, error) {
 	m := p.Backup.Manifest
 	d := m.Metadata.Clone()
 	if len(m.SealedUsers) == 0 {
 		return d, nil
 	}
 	name := "the users of backup " + m.Name
-	text, err := p.location.keys.unpack(name, m.SealedUsers, cluster.MaxMetadata)
+	text, err := p.location.keys.unpack(name, m.SealedUsers, metadata.MaxBytes)
 	if err != nil {
 		return d, err
 	}

@@ -8,13 +8,13 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
 func TestEncryptedBackupHidesItsUsers(t *testing.T) {
 	line := []byte("ada on #2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b ~* +@all")
-	users := &cluster.Users{Version: 3, List: []cluster.User{{Line: line, Born: 2}}, FromFiles: true}
+	users := &metadata.Users{Version: 3, List: []metadata.User{{Line: line, Born: 2}}, FromFiles: true}
 	for _, c := range []struct {
 		name              string
 		encrypted, sealed bool

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -26,7 +26,7 @@ type modelCluster struct {
 	random   *rand.Rand
 	bucket   *buckettest.Memory
 	location *backup.Location
-	md       cluster.Document
+	md       metadata.Cluster
 	shards   map[uint32]*modelShard // including removed ones
 
 	now, clockError int64 // the true time, and by how much the wall clock is ahead of it, in milliseconds
@@ -64,9 +64,9 @@ func newModelCluster(t *testing.T, seed uint64) *modelCluster {
 		t: t, random: rand.New(rand.NewPCG(seed, 123)), bucket: &buckettest.Memory{}, shards: map[uint32]*modelShard{},
 		now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(), restorePoints: map[string]modelState{}, backups: map[string]string{},
 	}
-	self := cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: engine.FeatureLevel}
+	self := metadata.Node{ID: metadata.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: engine.FeatureLevel}
 	var err error
-	c.md, err = cluster.Found(strings.Repeat("c", 40), 1, self, 1, 1)
+	c.md, err = metadata.Found(strings.Repeat("c", 40), 1, self, 1, 1)
 	c.must(err)
 	c.location, err = backup.CreateWithoutBackoff(t.Context(), c.bucket)
 	c.must(err)
@@ -219,7 +219,7 @@ func (c *modelCluster) migrate(from, to uint32) {
 func (c *modelCluster) spread() {
 	from := c.anyShard()
 	var err error
-	c.md, err = cluster.AddShards{Count: 1}.Apply(c.md)
+	c.md, err = metadata.AddShards{Count: 1}.Apply(c.md)
 	c.must(err)
 	id := c.md.LastShard
 	c.shards[id] = &modelShard{clockError: c.clockError}
@@ -240,7 +240,7 @@ func (c *modelCluster) shrink() {
 	d := c.md.Clone()
 	d.Shard(to).Slots, d.Shard(from).Slots = slices.Concat(d.Shard(to).Slots, d.Shard(from).Slots), nil
 	var err error
-	c.md, err = cluster.RemoveShard{Shard: from}.Apply(d)
+	c.md, err = metadata.RemoveShard{Shard: from}.Apply(d)
 	c.must(err)
 	c.storePoint()
 }

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // Target selects the state of a cluster to restore. The zero value selects the newest stored state.
@@ -313,10 +313,10 @@ func (p *Plan) Ends() map[uint32]Position {
 }
 
 // Origin returns the origin of the cluster that the plan restores.
-func (p *Plan) Origin() cluster.Origin {
-	o := cluster.Origin{Cluster: p.Backup.Cluster, Shards: map[uint32]cluster.Position{}}
+func (p *Plan) Origin() metadata.Origin {
+	o := metadata.Origin{Cluster: p.Backup.Cluster, Shards: map[uint32]metadata.Position{}}
 	for shard, at := range p.Ends() {
-		o.Shards[shard] = cluster.Position(at)
+		o.Shards[shard] = metadata.Position(at)
 	}
 	return o
 }

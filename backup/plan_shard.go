@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // ShardTarget selects the newest stored state of one shard of an existing cluster, whatever the states of the others.
@@ -15,7 +15,7 @@ type ShardTarget struct {
 	Cluster string
 	Shard   uint32
 	// Origin is the cluster's, as far as the caller knows it. The location may know more.
-	Origin cluster.Origin
+	Origin metadata.Origin
 	// Seed is the cluster's hash seed, which it shares with its predecessors.
 	Seed uint64
 	// Limit, unless it is zero, is an entry of the wanted history, and the last one to include.
@@ -55,7 +55,7 @@ func (p *Location) PlanShard(ctx context.Context, t ShardTarget) (*Plan, error) 
 		if origin.Shards != nil {
 			search.limitTo(Position(origin.Shards[t.Shard]))
 		}
-		clusterID, origin = origin.Cluster, cluster.Origin{}
+		clusterID, origin = origin.Cluster, metadata.Origin{}
 	}
 	return nil, search.explainAbsence(ctx, t)
 }

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // RestorePoint is a named, consistent cut through the logs of all shards. If it includes a write, it includes
@@ -27,12 +27,12 @@ type RestorePoint struct {
 	// stored object.
 	SHA256 string `json:"sha256"`
 
-	users             []byte                   // restorePointTrailer.Users
-	databases         []cluster.DatabaseConfig // restorePointTrailer.Databases
-	splitTransactions cluster.DatabaseSet
-	// SplitAllTransactions is the field of cluster.Document. It is stored with the users.
-	SplitAllTransactions cluster.DatabaseSet `json:"-"`
-	// Version is the cluster.Document.Version of the users, and is stored with them. It is 0 before release 0.10.0.
+	users             []byte                    // restorePointTrailer.Users
+	databases         []metadata.DatabaseConfig // restorePointTrailer.Databases
+	splitTransactions metadata.DatabaseSet
+	// SplitAllTransactions is the field of metadata.Cluster. It is stored with the users.
+	SplitAllTransactions metadata.DatabaseSet `json:"-"`
+	// Version is the metadata.Cluster.Version of the users, and is stored with them. It is 0 before release 0.10.0.
 	Version uint64 `json:"-"`
 }
 

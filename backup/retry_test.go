@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
@@ -167,7 +167,7 @@ func (a *restartingSource) connect() error {
 	return nil
 }
 
-func (a *restartingSource) Cut(ctx context.Context) (cluster.Cut, error) {
+func (a *restartingSource) Cut(ctx context.Context) (metadata.Cut, error) {
 	a.upAt = time.Now().Add(time.Minute) // a second restart
 	return a.fakeSource.Cut(ctx)
 }

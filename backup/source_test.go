@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/store"
@@ -24,18 +24,18 @@ import (
 
 // fakeSource is a backup.Source with prebuilt snapshots and a generated log.
 type fakeSource struct {
-	md        cluster.Document
+	md        metadata.Cluster
 	streams   map[uint32][]byte
 	idle      bool   // nothing is written after the snapshots
 	batchSize uint64 // maximum entries per log request
 	entryGap  int64  // milliseconds between entries
 	calls     int
-	change    func(calls int, d *cluster.Document) // if set, modifies the result of Metadata
+	change    func(calls int, d *metadata.Cluster) // if set, modifies the result of Metadata
 
 	callsAtSnapshot int // calls, at the last request for a snapshot
 }
 
-func (s *fakeSource) Metadata(context.Context) (cluster.Document, error) {
+func (s *fakeSource) Metadata(context.Context) (metadata.Cluster, error) {
 	d := s.md.Clone()
 	if s.change != nil {
 		s.change(s.calls, &d)
@@ -57,16 +57,16 @@ const (
 func (*fakeSource) EndLogLease(context.Context, string) {}
 
 // Cut implements backup.Source.
-func (s *fakeSource) Cut(context.Context) (cluster.Cut, error) {
-	at := cluster.Position{Index: restorePointIndex, Term: 3}
+func (s *fakeSource) Cut(context.Context) (metadata.Cut, error) {
+	at := metadata.Position{Index: restorePointIndex, Term: 3}
 	if s.idle {
-		at = cluster.Position{Index: 5, Term: 2}
+		at = metadata.Position{Index: 5, Term: 2}
 	}
 	return s.cutAt(at), nil
 }
 
-func (s *fakeSource) cutAt(at cluster.Position) cluster.Cut {
-	c := cluster.Cut{Time: 1_700_000_000_500, Shards: map[uint32]cluster.Position{}}
+func (s *fakeSource) cutAt(at metadata.Position) metadata.Cut {
+	c := metadata.Cut{Time: 1_700_000_000_500, Shards: map[uint32]metadata.Position{}}
 	for shard := range s.streams {
 		c.Shards[shard] = at
 	}
@@ -99,8 +99,8 @@ func newSource(t *testing.T) *fakeSource {
 
 func newSourceWithShards(t *testing.T, shards int) *fakeSource {
 	t.Helper()
-	node := cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: 1}
-	d, err := cluster.Found(strings.Repeat("c", 40), 7, node, shards, 3)
+	node := metadata.Node{ID: metadata.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: 1}
+	d, err := metadata.Found(strings.Repeat("c", 40), 7, node, shards, 3)
 	if err != nil {
 		t.Fatal(err)
 	}

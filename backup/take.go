@@ -11,25 +11,26 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/logstream"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/snapshot"
 )
 
-// Source is the cluster being backed up. cluster.AdminClient implements it.
+// Source is the cluster being backed up. admin.Client implements it.
 type Source interface {
 	// Metadata returns the cluster metadata, including all changes committed before the call.
-	Metadata(ctx context.Context) (cluster.Document, error)
+	Metadata(ctx context.Context) (metadata.Cluster, error)
 	// Snapshot returns a shard's snapshot stream, including all writes acknowledged before the call.
 	Snapshot(ctx context.Context, shard uint32) (io.ReadCloser, error)
 	// Cut creates a restore point across all shards.
-	Cut(ctx context.Context) (cluster.Cut, error)
-	// Log returns a shard's entries in the given index range as a stream for cluster.DecodeLog. The stream may end
+	Cut(ctx context.Context) (metadata.Cut, error)
+	// Log returns a shard's entries in the given index range as a stream for logstream.Decode. The stream may end
 	// early. The cluster retains the log after a snapshot for some minutes, and each request renews that period.
 	Log(ctx context.Context, shard uint32, from, to uint64) (io.ReadCloser, error)
-	// EndLogLease releases the log that was retained under cluster.WithLogLease.
+	// EndLogLease releases the log that was retained under logstream.WithLease.
 	EndLogLease(ctx context.Context, name string)
 }
 
@@ -123,7 +124,7 @@ func Take(ctx context.Context, from Source, to Bucket, o Options) (_ *Manifest, 
 	o.Begins(t.manifest.Name, len(d.Shards))
 	if o.ReleaseLog {
 		defer from.EndLogLease(context.WithoutCancel(ctx), t.manifest.Name)
-		ctx = cluster.WithLogLease(ctx, t.manifest.Name)
+		ctx = logstream.WithLease(ctx, t.manifest.Name)
 	}
 	if err := t.run(ctx); err != nil {
 		return nil, errors.Join(err, t.cleanUp(ctx))
@@ -137,7 +138,7 @@ func NewName(now time.Time, random uint64) string {
 }
 
 // fetchMetadata returns the cluster metadata, or ErrMoving if a slot migration is in progress.
-func fetchMetadata(ctx context.Context, from Source) (d cluster.Document, err error) {
+func fetchMetadata(ctx context.Context, from Source) (d metadata.Cluster, err error) {
 	if d, err = from.Metadata(ctx); err == nil && len(d.Migrations) > 0 {
 		err = ErrMoving
 	}
@@ -145,7 +146,7 @@ func fetchMetadata(ctx context.Context, from Source) (d cluster.Document, err er
 }
 
 // ownsItsSlots reports whether a shard owns all slots that the metadata assigns to it.
-func ownsItsSlots(o *keyspace.Ownership, d *cluster.Document, shard uint32) bool {
+func ownsItsSlots(o *keyspace.Ownership, d *metadata.Cluster, shard uint32) bool {
 	for _, p := range d.AllPlacements() {
 		for _, g := range o.Groups(p.Databases) {
 			for _, slots := range p.Slots[shard] {
@@ -209,7 +210,7 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 		}
 	}
 	slices.SortFunc(m.Shards, func(a, b Shard) int { return int(int64(a.ID) - int64(b.ID)) })
-	var d cluster.Document
+	var d metadata.Cluster
 	if err := t.retryRequest(ctx, func() (err error) {
 		d, err = fetchMetadata(ctx, t.source)
 		return err
@@ -220,7 +221,7 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 		return ErrMoving
 	}
 	// The level of the cluster's entries only rises, so the one at the end covers the whole backup.
-	m.Metadata, m.FeatureLevel = d, cmp.Or(cluster.NewView(&d).Level, engine.FeatureLevel)
+	m.Metadata, m.FeatureLevel = d, cmp.Or(metadata.NewView(&d).Level, engine.FeatureLevel)
 	m.Ended = t.opts.Clock().UnixMilli()
 	m.Metadata.Definitions = nil // the snapshots have them, and a manifest is not encrypted
 	if err := t.location.keys.sealUsers(m); err != nil {
@@ -265,7 +266,7 @@ func (t *backupJob) awaitBirth(ctx context.Context, shard uint32) error {
 // count as transient: the cluster has responded before, so its address and the credentials are correct.
 func (t *backupJob) retryRequest(ctx context.Context, do func() error) error {
 	isFinal := func(err error) bool {
-		return isLogLost(err) || errors.Is(err, ErrMoving) || errors.Is(err, errNotStored) || errors.Is(err, cluster.ErrRefused)
+		return isLogLost(err) || errors.Is(err, ErrMoving) || errors.Is(err, errNotStored) || errors.Is(err, metadata.ErrRefused)
 	}
 	return retry(ctx, t.opts.Pause, isFinal, func(error) bool { return true }, do)
 }
@@ -274,7 +275,7 @@ func (t *backupJob) retryRequest(ctx context.Context, do func() error) error {
 const maxStreamRestarts = 5
 
 // backUpShard requests and stores a shard's snapshot, and starts over if the connection breaks or the sender is damaged.
-func (t *backupJob) backUpShard(ctx context.Context, s cluster.Shard) (*Shard, error) {
+func (t *backupJob) backUpShard(ctx context.Context, s metadata.Shard) (*Shard, error) {
 	for broken := 0; ; broken++ {
 		var stream io.ReadCloser
 		if err := t.retryRequest(ctx, func() (err error) {
@@ -325,7 +326,7 @@ func (r *errorTrackingReader) Read(b []byte) (int, error) {
 // storeSnapshot validates a shard's snapshot stream while storing it unchanged in parts, and returns its manifest
 // record. It fails with ErrMoving if the snapshot does not own the expected slots or is migrating any. It closes the
 // stream.
-func (t *backupJob) storeSnapshot(ctx context.Context, s cluster.Shard, stream io.ReadCloser) (*Shard, error) {
+func (t *backupJob) storeSnapshot(ctx context.Context, s metadata.Shard, stream io.ReadCloser) (*Shard, error) {
 	defer func() { _ = stream.Close() }() // the copier detects a truncated stream
 	parts := newPartWriter(ctx, t.location, t.manifest.dir(), s.ID, t.opts.PartSize)
 	defer func() { _ = parts.wait() }() // after a failure, the caller deletes the parts

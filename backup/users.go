@@ -10,7 +10,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // restorePointTrailer carries the ACL users, which are cluster metadata and so appear in no shard's log. Each restore
@@ -22,17 +22,17 @@ import (
 type restorePointTrailer struct {
 	Users []byte `json:"users"`
 	// Databases has the limits and policies of databases, which are cluster metadata too.
-	Databases []cluster.DatabaseConfig `json:"databases,omitempty"`
-	// These are the fields of cluster.Document.
-	SplitTransactions    cluster.DatabaseSet `json:"split_transactions,omitzero"`
-	SplitAllTransactions cluster.DatabaseSet `json:"split_all_transactions,omitzero"`
-	Version              uint64              `json:"version,omitempty"`
+	Databases []metadata.DatabaseConfig `json:"databases,omitempty"`
+	// These are the fields of metadata.Cluster.
+	SplitTransactions    metadata.DatabaseSet `json:"split_transactions,omitzero"`
+	SplitAllTransactions metadata.DatabaseSet `json:"split_all_transactions,omitzero"`
+	Version              uint64               `json:"version,omitempty"`
 }
 
 // maxUserBytes limits the decompressed size of a restore point's users. It exceeds the limit in the cluster metadata.
 const maxUserBytes = 4 << 20
 
-// PutCompleteWithUsers stores a complete restore point together with the cluster's users, each as a cluster.User.Line.
+// PutCompleteWithUsers stores a complete restore point together with the cluster's users, each as a metadata.User.Line.
 func (p *Location) PutCompleteWithUsers(ctx context.Context, clusterID string, m RestorePoint, users [][]byte) error {
 	if err := p.SetUsers(&m, users); err != nil {
 		return err
@@ -40,7 +40,7 @@ func (p *Location) PutCompleteWithUsers(ctx context.Context, clusterID string, m
 	return p.PutComplete(ctx, clusterID, m)
 }
 
-// SetUsers compresses and encrypts the users that are stored with a restore point, each a cluster.User.Line.
+// SetUsers compresses and encrypts the users that are stored with a restore point, each a metadata.User.Line.
 func (p *Location) SetUsers(m *RestorePoint, users [][]byte) (err error) {
 	var raw []byte
 	for _, line := range users {
@@ -108,7 +108,7 @@ func (p *Plan) Users(ctx context.Context) (users [][]byte, found bool, err error
 }
 
 // Databases is like Users, for the limits and policies of databases.
-func (p *Plan) Databases(ctx context.Context) (list []cluster.DatabaseConfig, found bool, err error) {
+func (p *Plan) Databases(ctx context.Context) (list []metadata.DatabaseConfig, found bool, err error) {
 	m, err := p.restorePointWithMetadata(ctx)
 	if m == nil {
 		return nil, false, err
@@ -116,8 +116,8 @@ func (p *Plan) Databases(ctx context.Context) (list []cluster.DatabaseConfig, fo
 	return m.databases, true, nil
 }
 
-// SplitTransactions is like Users, for cluster.Document.SplitTransactions.
-func (p *Plan) SplitTransactions(ctx context.Context) (databases cluster.DatabaseSet, found bool, err error) {
+// SplitTransactions is like Users, for metadata.Cluster.SplitTransactions.
+func (p *Plan) SplitTransactions(ctx context.Context) (databases metadata.DatabaseSet, found bool, err error) {
 	m, err := p.restorePointWithMetadata(ctx)
 	if m == nil {
 		return databases, false, err
@@ -125,8 +125,8 @@ func (p *Plan) SplitTransactions(ctx context.Context) (databases cluster.Databas
 	return m.splitTransactions, true, nil
 }
 
-// SplitAllTransactions is like Users, for cluster.Document.SplitAllTransactions.
-func (p *Plan) SplitAllTransactions(ctx context.Context) (databases cluster.DatabaseSet, found bool, err error) {
+// SplitAllTransactions is like Users, for metadata.Cluster.SplitAllTransactions.
+func (p *Plan) SplitAllTransactions(ctx context.Context) (databases metadata.DatabaseSet, found bool, err error) {
 	m, err := p.restorePointWithMetadata(ctx)
 	if m != nil {
 		databases = m.SplitAllTransactions
@@ -158,15 +158,15 @@ func (p *Plan) restorePointWithMetadata(ctx context.Context) (m *RestorePoint, e
 }
 
 // SetDatabases sets the limits and policies of databases that PutCompleteWithUsers stores with the restore point.
-func (m *RestorePoint) SetDatabases(list []cluster.DatabaseConfig) { m.databases = list }
+func (m *RestorePoint) SetDatabases(list []metadata.DatabaseConfig) { m.databases = list }
 
 // Databases returns the limits and policies of databases at a complete restore point.
-func (m *RestorePoint) Databases() []cluster.DatabaseConfig { return m.databases }
+func (m *RestorePoint) Databases() []metadata.DatabaseConfig { return m.databases }
 
-// SetSplitTransactions is like SetDatabases, for cluster.Document.SplitTransactions.
-func (m *RestorePoint) SetSplitTransactions(databases cluster.DatabaseSet) {
+// SetSplitTransactions is like SetDatabases, for metadata.Cluster.SplitTransactions.
+func (m *RestorePoint) SetSplitTransactions(databases metadata.DatabaseSet) {
 	m.splitTransactions = databases
 }
 
-// SplitTransactions returns cluster.Document.SplitTransactions at a complete restore point.
-func (m *RestorePoint) SplitTransactions() cluster.DatabaseSet { return m.splitTransactions }
+// SplitTransactions returns metadata.Cluster.SplitTransactions at a complete restore point.
+func (m *RestorePoint) SplitTransactions() metadata.DatabaseSet { return m.splitTransactions }

@@ -7,6 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm"
 )
@@ -20,18 +23,18 @@ type fakeBackups struct {
 
 func (f fakeBackups) leads() bool { return f.node.meta.Load().Leads() }
 
-func (f fakeBackups) Status() *BackupStatus {
+func (f fakeBackups) Status() *status.BackupStatus {
 	leads := f.leads()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !leads || *f.running == "" {
 		return nil
 	}
-	return &BackupStatus{To: "place", Running: &BackupProgress{Name: *f.running, Shards: 2, Done: 1}}
+	return &status.BackupStatus{To: "place", Running: &status.BackupProgress{Name: *f.running, Shards: 2, Done: 1}}
 }
 
-func (f fakeBackups) List(context.Context) ([]BackupReport, error) {
-	return []BackupReport{{Name: "old", State: "whole"}, {Name: "new", State: "faulty", Fault: "it has no manifest"}}, nil
+func (f fakeBackups) List(context.Context) ([]status.BackupReport, error) {
+	return []status.BackupReport{{Name: "old", State: "whole"}, {Name: "new", State: "faulty", Fault: "it has no manifest"}}, nil
 }
 
 func (f fakeBackups) Begin(context.Context) (string, error) {
@@ -54,7 +57,7 @@ func (f fakeBackups) Remove(_ context.Context, name string) error {
 	return nil
 }
 
-func (f fakeBackups) Logs() []ArchivedLog { return nil }
+func (f fakeBackups) Logs() []status.ArchivedLog { return nil }
 
 // TestBackupAPIWorksThroughAnyNode checks that followers forward backup requests to the meta group's leader, and report its progress
 // immediately.
@@ -65,14 +68,14 @@ func TestBackupAPIWorksThroughAnyNode(t *testing.T) {
 func testBackupAPIWorksThroughAnyNode(t *testing.T, w *testNetwork) {
 	var mu lock.Leaf
 	running := ""
-	w.backups = func(n *testNode) Backups { return fakeBackups{n, &mu, &running} }
+	w.backups = func(n *testNode) control.Backups { return fakeBackups{n, &mu, &running} }
 	nodes := w.startCluster(1, 3)
 	w.eventually("all nodes know the leader and the metadata", func() bool {
 		for _, n := range nodes {
 			if n.meta.Load().View() == nil {
 				return false
 			}
-			if _, err := n.meta.Load().leaderAddress(); err != nil && !n.meta.Load().Leads() {
+			if _, err := n.meta.Load().LeaderAddress(); err != nil && !n.meta.Load().Leads() {
 				return false
 			}
 		}
@@ -82,21 +85,21 @@ func testBackupAPIWorksThroughAnyNode(t *testing.T, w *testNetwork) {
 	for _, n := range nodes {
 		c := n.admin("secret")
 		running = ""
-		var begun BackupBegun
+		var begun control.BackupBegun
 		if err := c.Call(ctx, http.MethodPost, "/v1/backups", nil, &begun); err != nil || begun.Name != "new" {
 			t.Fatalf("starting a backup: %+v, %v", begun, err)
 		}
 		if r, err := c.BackupStatus(ctx); err != nil || r.Backups == nil || r.Backups.Running == nil || r.Backups.Running.Name != "new" {
 			t.Errorf("backup status: %+v, %v", r.Backups, err)
 		}
-		var b BackupReport
-		if err := c.Call(ctx, http.MethodGet, BackupPath("new"), nil, &b); err != nil || b.State != "running" || b.Progress == nil || b.Progress.Done != 1 {
+		var b status.BackupReport
+		if err := c.Call(ctx, http.MethodGet, admin.BackupPath("new"), nil, &b); err != nil || b.State != "running" || b.Progress == nil || b.Progress.Done != 1 {
 			t.Errorf("running backup: %+v, %v", b, err)
 		}
-		if err := c.Call(ctx, http.MethodDelete, BackupPath("old"), nil, nil); err != nil {
+		if err := c.Call(ctx, http.MethodDelete, admin.BackupPath("old"), nil, nil); err != nil {
 			t.Error(err)
 		}
-		if err := c.Call(ctx, http.MethodDelete, BackupPath("never"), nil, nil); err == nil || !strings.Contains(err.Error(), "no such backup") {
+		if err := c.Call(ctx, http.MethodDelete, admin.BackupPath("never"), nil, nil); err == nil || !strings.Contains(err.Error(), "no such backup") {
 			t.Errorf("deleting an unknown backup: %v", err)
 		}
 	}

@@ -10,11 +10,18 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/internal/clustertest"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 // admin serves the node's admin API in memory, and returns a client for it.
-func (n *testNode) admin(token string) *AdminClient {
-	h, err := Admin(AdminOptions{Source: Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas, Markable: n.markable}, RestorePoints: &memoryRestorePoints{}, Local: n.local, Access: Access{Token: token}, Release: "1.0"})
+func (n *testNode) admin(token string) *admin.Client {
+	h, err := admin.Handler(admin.Options{Source: control.Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas, Markable: n.markable}, RestorePoints: &memoryRestorePoints{}, Local: n.local, Access: admin.Access{Token: token}, Release: "1.0"})
 	n.w.check(err)
 	l := newPipeListener()
 	s := &http.Server{Handler: h}
@@ -26,7 +33,7 @@ func (n *testNode) admin(token string) *AdminClient {
 		_ = s.Close()
 		serving.Wait()
 	})
-	return &AdminClient{Address: "localhost", Token: token, HTTP: &http.Client{Transport: connections}}
+	return &admin.Client{Address: "localhost", Token: token, HTTP: &http.Client{Transport: connections}}
 }
 
 // TestAdminAPIManagesCluster calls the routes for status, moves, migrations, shards and the replication factor, with valid and invalid
@@ -38,7 +45,7 @@ func testAdminAPIManagesCluster(t *testing.T, w *testNetwork) {
 	w.eventually("all nodes have joined", func() bool { return len(nodes[0].currentMetadata().Nodes) == 4 })
 	c := nodes[1].admin("secret")
 	ctx := context.Background()
-	var r Report
+	var r status.Report
 	w.eventually("the cluster converges", func() bool {
 		var err error
 		r, err = c.Status(ctx)
@@ -60,51 +67,51 @@ func testAdminAPIManagesCluster(t *testing.T, w *testNetwork) {
 		}
 	}
 	s := nodes[1].currentMetadata().Shards[0]
-	to := missingFrom([]NodeID{id(1), id(2), id(3), id(4)}, s.Replicas)[0]
+	to := plan.MissingFrom([]metadata.NodeID{clustertest.ID(1), clustertest.ID(2), clustertest.ID(3), clustertest.ID(4)}, s.Replicas)[0]
 	from := nodes[0].currentMetadata().Node(s.Replicas[1]).Client
-	var move Accepted
-	call(http.MethodPost, "/v1/moves", StartMove{s.ID, from, string(to)}, &move)
+	var move admin.Accepted
+	call(http.MethodPost, "/v1/moves", admin.StartMove{Shard: s.ID, From: from, To: string(to)}, &move)
 	if move.ID == 0 {
 		t.Errorf("the move has no ID: %+v", move)
 	}
 	w.eventually("the move ends", func() bool {
-		var m MoveReport
+		var m status.MoveReport
 		err := c.Call(ctx, http.MethodGet, "/v1/moves/"+itoa(move.ID), nil, &m)
 		return err != nil && strings.Contains(err.Error(), "no such move")
 	})
 	w.eventually("the source node has no replica left", func() bool { // the cluster may move another replica first, to balance
-		err := c.Call(ctx, http.MethodPost, "/v1/moves", StartMove{s.ID, from, string(to)}, nil)
+		err := c.Call(ctx, http.MethodPost, "/v1/moves", admin.StartMove{Shard: s.ID, From: from, To: string(to)}, nil)
 		return err != nil && strings.Contains(err.Error(), "has no replica")
 	})
-	refused("is not a member", http.MethodPost, "/v1/moves", StartMove{s.ID, "nobody", string(to)})
-	refused("matches 4 nodes", http.MethodPost, NodePath("000", "/drain"), nil)
+	refused("is not a member", http.MethodPost, "/v1/moves", admin.StartMove{Shard: s.ID, From: "nobody", To: string(to)})
+	refused("matches 4 nodes", http.MethodPost, admin.NodePath("000", "/drain"), nil)
 	refused("no move 99", http.MethodPost, "/v1/moves/99/pause", nil)
 	refused("validation failed", http.MethodPost, "/v1/moves", map[string]any{"shard": "x"})
 	refused("owns", http.MethodDelete, "/v1/shards/1", nil)
 
-	var migration Accepted
-	call(http.MethodPost, "/v1/migrations", StartMigration{1, 2, []Range{{From: 0, To: 99}}}, &migration)
-	refused("is already moving", http.MethodPost, "/v1/migrations", StartMigration{1, 2, []Range{{From: 99, To: 100}}})
+	var migration admin.Accepted
+	call(http.MethodPost, "/v1/migrations", admin.StartMigration{From: 1, To: 2, Slots: []metadata.Range{{From: 0, To: 99}}}, &migration)
+	refused("is already moving", http.MethodPost, "/v1/migrations", admin.StartMigration{From: 1, To: 2, Slots: []metadata.Range{{From: 99, To: 100}}})
 	path := "/v1/migrations/" + itoa(migration.ID)
 	call(http.MethodPost, path+"/pause", nil, nil)
-	var m Migration
+	var m metadata.Migration
 	call(http.MethodGet, path, nil, &m)
-	if !m.Paused || m.State != MigrationCopying {
+	if !m.Paused || m.State != metadata.MigrationCopying {
 		t.Errorf("got %+v, want a paused migration that is copying", m)
 	}
 	call(http.MethodPost, path+"/resume", nil, nil)
 	call(http.MethodDelete, path, nil, nil)
 	call(http.MethodPost, "/v1/rebalance", nil, nil)
-	call(http.MethodPost, "/v1/shards", AddShards{1}, nil)
+	call(http.MethodPost, "/v1/shards", metadata.AddShards{Count: 1}, nil)
 	no, yes := false, true
-	refused("2 replicas have one voter", http.MethodPut, "/v1/replication-factor", SetReplicas{Replicas: 2, OneVoter: &no})
-	call(http.MethodPut, "/v1/replication-factor", SetReplicas{Replicas: 2, OneVoter: &yes}, nil)
-	call(http.MethodPut, "/v1/replication-factor", SetReplicationFactor{2}, nil)
-	call(http.MethodPut, "/v1/replication-factor", SetReplicationFactor{3}, nil)
-	call(http.MethodGet, "/v1/shards", nil, &[]GroupReport{})
-	call(http.MethodGet, "/v1/nodes", nil, &[]NodeReport{})
-	call(http.MethodGet, "/v1/moves", nil, &[]MoveReport{})
-	call(http.MethodGet, "/v1/migrations", nil, &[]Migration{})
+	refused("2 replicas have one voter", http.MethodPut, "/v1/replication-factor", admin.SetReplicas{Replicas: 2, OneVoter: &no})
+	call(http.MethodPut, "/v1/replication-factor", admin.SetReplicas{Replicas: 2, OneVoter: &yes}, nil)
+	call(http.MethodPut, "/v1/replication-factor", metadata.SetReplicationFactor{Replicas: 2}, nil)
+	call(http.MethodPut, "/v1/replication-factor", metadata.SetReplicationFactor{Replicas: 3}, nil)
+	call(http.MethodGet, "/v1/shards", nil, &[]status.GroupReport{})
+	call(http.MethodGet, "/v1/nodes", nil, &[]status.NodeReport{})
+	call(http.MethodGet, "/v1/moves", nil, &[]status.MoveReport{})
+	call(http.MethodGet, "/v1/migrations", nil, &[]metadata.Migration{})
 }
 
 func itoa(n uint64) string { return strconv.FormatUint(n, 10) }
@@ -113,17 +120,17 @@ func itoa(n uint64) string { return strconv.FormatUint(n, 10) }
 // node can serve only one shard.
 func TestAdminRefusesShardingWithClusterDisabled(t *testing.T) {
 	w := newTestNetwork(t)
-	n := w.start(makeNode(1, ""))
+	n := w.start(clustertest.Node(1, ""))
 	n.bootstrap(1, 3)
 	w.eventually("the metadata is available", func() bool { return len(n.currentMetadata().Shards) == 1 })
-	o := n.local.ControlOptions
+	o := n.local.Options
 	o.OneShard = true
-	h, err := Admin(AdminOptions{Source: Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas}, Local: NewServer(o)})
+	h, err := admin.Handler(admin.Options{Source: control.Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas}, Local: control.NewServer(o)})
 	w.check(err)
 	s := httptest.NewServer(h)
 	t.Cleanup(s.Close)
-	c := &AdminClient{Address: s.Listener.Addr().String()}
-	for path, body := range map[string]any{"/v1/shards": AddShards{1}, "/v1/migrations": StartMigration{1, 2, []Range{{From: 0, To: 99}}}} {
+	c := &admin.Client{Address: s.Listener.Addr().String()}
+	for path, body := range map[string]any{"/v1/shards": metadata.AddShards{Count: 1}, "/v1/migrations": admin.StartMigration{From: 1, To: 2, Slots: []metadata.Range{{From: 0, To: 99}}}} {
 		if err := c.Call(context.Background(), http.MethodPost, path, body, nil); err == nil || !strings.Contains(err.Error(), "Use larder cluster move-database") {
 			t.Errorf("%s: %v", path, err)
 		}
@@ -138,9 +145,9 @@ func TestAdminRefusesShardingWithClusterDisabled(t *testing.T) {
 func TestAdminAuthorizesRequests(t *testing.T) { inSimulatedTime(t, testAdminAuthorizesRequests) }
 
 func testAdminAuthorizesRequests(t *testing.T, w *testNetwork) {
-	n := w.start(makeNode(1, ""))
+	n := w.start(clustertest.Node(1, ""))
 	n.bootstrap(1, 3)
-	get := func(c *AdminClient, header, value string) int {
+	get := func(c *admin.Client, header, value string) int {
 		r, err := http.NewRequest(http.MethodGet, "http://"+c.Address+"/openapi.json", nil)
 		w.check(err)
 		if r.Header.Set(header, value); header == "Host" {
@@ -159,7 +166,7 @@ func testAdminAuthorizesRequests(t *testing.T, w *testNetwork) {
 	withToken := n.admin("secret")
 	withoutToken := n.admin("")
 	for _, c := range []struct {
-		at            *AdminClient
+		at            *admin.Client
 		header, value string
 		want          int
 	}{
@@ -193,14 +200,14 @@ func TestAdminWaitsForMetadataAtStartup(t *testing.T) {
 }
 
 func testAdminWaitsForMetadataAtStartup(t *testing.T, w *testNetwork) {
-	n := w.start(makeNode(1, ""))
-	d, err := Found(clusterID, 7, n.self, 1, 3)
+	n := w.start(clustertest.Node(1, ""))
+	d, err := metadata.Found(clustertest.ClusterID, 7, n.self, 1, 3)
 	w.check(err)
-	r := n.open(MetaGroup, true)
+	r := n.open(metadata.MetaGroup, true)
 	w.check(r.WaitReady(t.Context()))
 	n.startAgent(r)
 	c := n.admin("secret")
-	if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), ErrNoMetadata.Error()) {
+	if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), control.ErrNoMetadata.Error()) {
 		t.Errorf("without metadata: %v", err)
 	}
 	bootstrapped := make(chan error, 1)
@@ -208,7 +215,7 @@ func testAdminWaitsForMetadataAtStartup(t *testing.T, w *testNetwork) {
 		time.Sleep(time.Second)
 		bootstrapped <- n.meta.Load().Found(t.Context(), d)
 	}()
-	if report, err := c.Status(t.Context()); err != nil || report.ClusterID != clusterID {
+	if report, err := c.Status(t.Context()); err != nil || report.ClusterID != clustertest.ClusterID {
 		t.Errorf("with metadata that arrives during the wait: %v", err)
 	}
 	w.check(<-bootstrapped)

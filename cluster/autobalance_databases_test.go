@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/internal/slotstats"
 )
 
@@ -23,7 +25,7 @@ func newDatabaseCluster(t *testing.T, uses ...databaseUse) *balancedCluster {
 	for db, use := range uses {
 		c.databases[db] = use
 	}
-	c.setLevel(DatabaseBalanceLevel)
+	c.setLevel(metadata.DatabaseBalanceLevel)
 	return c
 }
 
@@ -35,10 +37,10 @@ func (c *balancedCluster) setLevel(level int) {
 }
 
 // reportDatabases sets the size of a replica from c.databases, and returns its loads.
-func (c *balancedCluster) reportDatabases(s *Shard, r *ReplicaSize) (report slotstats.Report) {
+func (c *balancedCluster) reportDatabases(s *metadata.Shard, r *plan.ReplicaSize) (report slotstats.Report) {
 	r.DatabaseWeights, r.SlotWeights = map[int]int64{}, nil
 	for db, use := range c.databases {
-		share := float64(CountSlots(c.d.SlotsIn(db, s))) / Slots
+		share := float64(metadata.CountSlots(c.d.SlotsIn(db, s))) / metadata.Slots
 		if share == 0 {
 			continue
 		}
@@ -73,22 +75,22 @@ func TestAutoBalanceMovesDatabasesOnlyWithConsent(t *testing.T) {
 		c := newDatabaseCluster(t, use, use, use)
 		suggests := func() bool { return strings.Contains(fmt.Sprint(c.status().Balance.Advice), "--databases") }
 		c.add(3)
-		c.apply(SetAutoBalance{Mode: balanceOnce})
+		c.apply(metadata.SetAutoBalance{Mode: metadata.BalanceOnce})
 		c.rest()
 		if len(c.d.Shards) != 1 || !suggests() {
 			t.Fatalf("%s: without consent, there are %d shards, and the advice %q", name, len(c.d.Shards), c.status().Balance.Advice)
 		}
-		c.apply(SetAutoBalance{Mode: balanceOnce, Databases: true})
+		c.apply(metadata.SetAutoBalance{Mode: metadata.BalanceOnce, Databases: true})
 		c.rest()
-		got := c.d.newBalanceInput(c.reports(), true).Imbalance()
-		if got.Data > 1.4 || got.Load > 1.01 || suggests() || c.d.movesDatabases() {
+		got := plan.NewBalanceInput(&c.d, c.reports(), true).Imbalance()
+		if got.Data > 1.4 || got.Load > 1.01 || suggests() || c.d.MovesDatabases() {
 			t.Errorf("%s: the run has left %+v, %+v and the advice %q", name, got, c.d.AutoBalance, c.status().Balance.Advice)
 		}
 		for db := range 3 {
 			c.shardOf(db)
 		}
 		epoch := c.d.Epoch
-		c.apply(SetAutoBalance{Mode: balanceOnce, Databases: true})
+		c.apply(metadata.SetAutoBalance{Mode: metadata.BalanceOnce, Databases: true})
 		if c.rest(); c.d.Epoch != epoch {
 			t.Errorf("%s: a second run has changed the placement to %+v", name, c.d.Shards)
 		}
@@ -98,11 +100,11 @@ func TestAutoBalanceMovesDatabasesOnlyWithConsent(t *testing.T) {
 func TestAutoBalanceKeepsDatabasesTogether(t *testing.T) {
 	for name, tie := range map[string]func(c *balancedCluster){
 		"combined":       func(c *balancedCluster) { c.combined.Add(dbs(0, 7)); c.combined.Add(dbs(7, 1)) },
-		"moved together": func(c *balancedCluster) { c.apply(MoveDatabases{Databases: dbs(0, 1, 7)}) },
-		"named together": func(c *balancedCluster) { c.apply(MoveDatabases{Databases: dbs(0, 1, 7), To: 1}) },
+		"moved together": func(c *balancedCluster) { c.apply(metadata.MoveDatabases{Databases: dbs(0, 1, 7)}) },
+		"named together": func(c *balancedCluster) { c.apply(metadata.MoveDatabases{Databases: dbs(0, 1, 7), To: 1}) },
 		"moved before the finalization": func(c *balancedCluster) {
-			c.setLevel(MinLevel)
-			c.apply(MoveDatabases{Databases: dbs(0, 1, 7)})
+			c.setLevel(metadata.MinLevel)
+			c.apply(metadata.MoveDatabases{Databases: dbs(0, 1, 7)})
 			if c.rest(); c.d.Together != nil {
 				t.Errorf("the previous release cannot read the groups %v", c.d.Together)
 			}
@@ -110,7 +112,7 @@ func TestAutoBalanceKeepsDatabasesTogether(t *testing.T) {
 			for i := range c.d.Nodes {
 				c.d.Nodes[i].Release = "0.14.0"
 			}
-			c.apply(finalize{Level: DatabaseBalanceLevel})
+			c.apply(metadata.Finalize{Level: metadata.DatabaseBalanceLevel})
 			c.d = c.d.Clone()
 			for i := range c.d.Nodes {
 				c.d.Nodes[i].Release = sizedNode(1).Release
@@ -120,15 +122,15 @@ func TestAutoBalanceKeepsDatabasesTogether(t *testing.T) {
 		c := newDatabaseCluster(t, busyDatabase, busyDatabase, busyDatabase, busyDatabase)
 		tie(c)
 		c.rest()
-		c.combined = CombinedDatabases{} // the nodes restart
+		c.combined = metadata.CombinedDatabases{} // the nodes restart
 		c.add(6)
-		c.apply(SetAutoBalance{Mode: balanceOnce, Databases: true})
+		c.apply(metadata.SetAutoBalance{Mode: metadata.BalanceOnce, Databases: true})
 		c.rest()
 		if c.shardOf(0) != c.shardOf(1) || c.shardOf(0) != c.shardOf(7) || len(c.d.Shards) == 1 {
 			t.Errorf("%s: the placements are %v", name, c.d.AllPlacements())
 		}
-		c.apply(MoveDatabases{Databases: dbs(1)})
-		if c.rest(); !slices.Equal(c.d.Together, []DatabaseSet{dbs(0, 7)}) {
+		c.apply(metadata.MoveDatabases{Databases: dbs(1)})
+		if c.rest(); !slices.Equal(c.d.Together, []metadata.DatabaseSet{dbs(0, 7)}) {
 			t.Errorf("%s: after an operator has moved database 1, the groups are %v", name, c.d.Together)
 		}
 	}
@@ -137,15 +139,15 @@ func TestAutoBalanceKeepsDatabasesTogether(t *testing.T) {
 func TestMoveOfDatabasesEnds(t *testing.T) {
 	for name, cause := range map[string]func(c *balancedCluster){
 		"a request combines them":  func(c *balancedCluster) { c.combined.Add(dbs(0, 1)) },
-		"the consent is withdrawn": func(c *balancedCluster) { c.apply(SetAutoBalance{Mode: balanceOn}) },
-		"the step stalls":          func(c *balancedCluster) { c.d = c.d.abandonStep() },
+		"the consent is withdrawn": func(c *balancedCluster) { c.apply(metadata.SetAutoBalance{Mode: metadata.BalanceOn}) },
+		"the step stalls":          func(c *balancedCluster) { c.d = c.d.AbandonStep() },
 	} {
 		c := newDatabaseCluster(t, largeDatabase, largeDatabase)
-		c.apply(SetAutoBalance{Mode: balanceOn, Databases: true})
+		c.apply(metadata.SetAutoBalance{Mode: metadata.BalanceOn, Databases: true})
 		c.add(3)
 		for len(c.d.Migrations) == 0 && c.advance() {
 		}
-		if !c.d.Reshard.splitsShard() {
+		if !c.d.Reshard.SplitsShard() {
 			t.Fatalf("the reshard is %+v", c.d.Reshard)
 		}
 		cause(c)
@@ -157,8 +159,8 @@ func TestMoveOfDatabasesEnds(t *testing.T) {
 
 func TestConsentNeedsTheFinalization(t *testing.T) {
 	c := newDatabaseCluster(t)
-	c.setLevel(MinLevel)
-	if _, err := (SetAutoBalance{Mode: balanceOn, Databases: true}).Apply(c.d); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "finalize") {
+	c.setLevel(metadata.MinLevel)
+	if _, err := (metadata.SetAutoBalance{Mode: metadata.BalanceOn, Databases: true}).Apply(c.d); !errors.Is(err, metadata.ErrRefused) || !strings.Contains(err.Error(), "finalize") {
 		t.Errorf("got %v, want a refusal", err)
 	}
 	c.combined.Add(dbs(0, 1))

@@ -18,6 +18,11 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
+	"github.com/larder-db/larder/cluster/agent"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/internal/clustertest"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
@@ -31,11 +36,11 @@ type testNetwork struct {
 	byAddress  map[string]*testNode
 	transports map[string]*raft.InmemTransport // by group and node
 	// backups, if set, returns a node's implementation of Backups.
-	backups func(*testNode) Backups
+	backups func(*testNode) control.Backups
 }
 
-// unresponsiveNodes implements ControlOptions.Silent. It returns no nodes, and whether this node leads the meta group.
-func (n *testNode) unresponsiveNodes() ([]NodeID, bool) {
+// unresponsiveNodes implements Options.Silent. It returns no nodes, and whether this node leads the meta group.
+func (n *testNode) unresponsiveNodes() ([]metadata.NodeID, bool) {
 	m := n.meta.Load()
 	return nil, m != nil && m.Leads()
 }
@@ -43,15 +48,15 @@ func (n *testNode) unresponsiveNodes() ([]NodeID, bool) {
 // testNode is a minimal server: it opens the replicas that the metadata assigns to it.
 type testNode struct {
 	w          *testNetwork
-	self       Node
+	self       metadata.Node
 	log        *aof.Log
 	stable     *raftfsm.StableFile
-	local      *Server
+	local      *control.Server
 	server     *http.Server
 	listener   *pipeListener
-	client     *Client
-	meta       atomic.Pointer[Meta]
-	agent      *Agent
+	client     *control.Client
+	meta       atomic.Pointer[control.Meta]
+	agent      *agent.Agent
 	isolated   atomic.Bool // disconnected from all other nodes
 	transports []*raft.InmemTransport
 
@@ -107,7 +112,7 @@ func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{} }
 
 var errUnreachable = errors.New("node is unreachable")
 
-func (w *testNetwork) dial(from *testNode) Dial {
+func (w *testNetwork) dial(from *testNode) control.Dial {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		w.mu.Lock()
 		n := w.byAddress[address]
@@ -158,7 +163,7 @@ func (w *testNetwork) check(err error) {
 // startCluster starts a cluster of size nodes, with a replication factor of three.
 func (w *testNetwork) startCluster(shards, size int) (nodes []*testNode) {
 	for i := range size {
-		nodes = append(nodes, w.start(makeNode(i+1, "")))
+		nodes = append(nodes, w.start(clustertest.Node(i+1, "")))
 	}
 	nodes[0].bootstrap(shards, 3)
 	for _, n := range nodes[1:] {
@@ -168,12 +173,12 @@ func (w *testNetwork) startCluster(shards, size int) (nodes []*testNode) {
 }
 
 // start starts a node that listens but is not yet a member of a cluster.
-func (w *testNetwork) start(self Node) *testNode {
+func (w *testNetwork) start(self metadata.Node) *testNode {
 	n := &testNode{w: w, self: self, replicas: map[uint32]*testReplica{}}
 	ctx, stop := context.WithCancel(context.Background())
 	n.closed, n.stop = ctx.Done(), stop
 	n.listener = newPipeListener()
-	n.client = NewClient(w.dial(n))
+	n.client = control.NewClient(w.dial(n))
 	var err error
 	dir := w.t.TempDir()
 	n.log, err = aof.Open(aof.Options{Dir: filepath.Join(dir, "log"), Policy: aof.No, SegmentSize: 1 << 20, Logger: slog.New(slog.DiscardHandler)})
@@ -185,7 +190,7 @@ func (w *testNetwork) start(self Node) *testNode {
 	if w.backups != nil {
 		o.Backups = w.backups(n)
 	}
-	n.local = NewServer(o)
+	n.local = control.NewServer(o)
 	n.server = &http.Server{Handler: n.local.Handler()}
 	go func() { _ = n.server.Serve(n.listener) }()
 	w.mu.Lock()
@@ -199,10 +204,10 @@ func (w *testNetwork) start(self Node) *testNode {
 	return n
 }
 
-func (n *testNode) openReplicas() map[uint32]Replica {
+func (n *testNode) openReplicas() map[uint32]control.Replica {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	m := map[uint32]Replica{}
+	m := map[uint32]control.Replica{}
 	for g, r := range n.replicas {
 		m[g] = r.Group
 	}
@@ -210,21 +215,21 @@ func (n *testNode) openReplicas() map[uint32]Replica {
 }
 
 // shardLog returns the log of a shard if the node leads it, or nil.
-func (n *testNode) shardLog(shard uint32) ShardLog {
+func (n *testNode) shardLog(shard uint32) control.ShardLog {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if r := n.replicas[shard]; r != nil && r.CanRead() {
-		return GroupLog{Group: r.Group, Loop: 1 << 18}
+		return control.GroupLog{Group: r.Group, Loop: 1 << 18}
 	}
 	return nil
 }
 
 // markable returns the node's replica of a shard for creating restore points, or nil.
-func (n *testNode) markable(shard uint32) *Markable {
+func (n *testNode) markable(shard uint32) *control.Markable {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if r := n.replicas[shard]; r != nil {
-		return &Markable{Group: delayedGroup{r.Group, time.Duration(shard) * 10 * time.Millisecond}, Slots: r.engine.Keys().Slots, Loop: 1 << 19}
+		return &control.Markable{Group: delayedGroup{r.Group, time.Duration(shard) * 10 * time.Millisecond}, Slots: r.engine.Keys().Slots, Loop: 1 << 19}
 	}
 	return nil
 }
@@ -297,9 +302,9 @@ func (w *testNetwork) newTransport(n *testNode, group uint32) raftfsm.Transport 
 
 // bootstrap creates a cluster with this node as its only member.
 func (n *testNode) bootstrap(shards, replicas int) {
-	d, err := Found(clusterID, 7, n.self, shards, replicas)
+	d, err := metadata.Found(clustertest.ClusterID, 7, n.self, shards, replicas)
 	n.w.check(err)
-	r := n.open(MetaGroup, true)
+	r := n.open(metadata.MetaGroup, true)
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	n.w.check(r.WaitReady(ctx))
@@ -313,20 +318,20 @@ func (n *testNode) join(member *testNode) {
 	defer cancel()
 	d, err := n.client.Join(ctx, member.self.Peer, "", n.self)
 	n.w.check(err)
-	if d.ClusterID != clusterID || d.Node(n.self.ID) == nil {
+	if d.ClusterID != clustertest.ClusterID || d.Node(n.self.ID) == nil {
 		n.w.t.Fatalf("joined %+v", d)
 	}
-	n.startAgent(n.open(MetaGroup, false))
+	n.startAgent(n.open(metadata.MetaGroup, false))
 }
 
 // startAgent opens the metadata, and starts the agent and the goroutine that opens replicas.
 func (n *testNode) startAgent(r *testReplica) {
-	m, err := OpenMeta(MetaOptions{Self: n.self.ID, Group: r.Group, Engine: r.engine, Client: n.client, Loop: 1 << 17})
+	m, err := control.OpenMeta(control.MetaOptions{Self: n.self.ID, Group: r.Group, Engine: r.engine, Client: n.client, Loop: 1 << 17})
 	n.w.check(err)
 	n.meta.Store(m)
-	n.agent, err = StartAgent(AgentOptions{
+	n.agent, err = agent.Start(agent.Options{
 		Self: n.self.ID, Meta: m, Client: n.client, Replicas: n.openReplicas, Clock: time.Now,
-		Planner: Planner{ReplaceAfter: 1500 * time.Millisecond, Seen: time.Second},
+		Planner: plan.Planner{ReplaceAfter: 1500 * time.Millisecond, Seen: time.Second},
 		Tick:    20 * time.Millisecond, Call: 500 * time.Millisecond, Rest: 300 * time.Millisecond,
 		Logger: slog.New(slog.NewTextHandler(n.w.t.Output(), nil)),
 	})
@@ -335,7 +340,7 @@ func (n *testNode) startAgent(r *testReplica) {
 }
 
 // serve opens the node's replicas whenever the metadata changes.
-func (n *testNode) serve(m *Meta) {
+func (n *testNode) serve(m *control.Meta) {
 	for {
 		changed := m.Changed()
 		if v := m.View(); v != nil {
@@ -351,7 +356,7 @@ func (n *testNode) serve(m *Meta) {
 	}
 }
 
-func (n *testNode) openIfAssigned(m *Meta, s Shard) {
+func (n *testNode) openIfAssigned(m *control.Meta, s metadata.Shard) {
 	voters, learners := m.View().Metadata.Desired(s.ID)
 	for _, id := range append(voters, learners...) {
 		if id != n.self.ID {
@@ -364,7 +369,7 @@ func (n *testNode) openIfAssigned(m *Meta, s Shard) {
 		n.open(s.ID, bootstrap)
 		if bootstrap {
 			ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-			_, err := m.Do(ctx, SetBorn{s.ID, id})
+			_, err := m.Do(ctx, metadata.SetBorn{Shard: s.ID, Node: id})
 			cancel()
 			// Once the test has ended, nodes close one after the other, and the request may fail in any way.
 			if err != nil && !errors.Is(err, raftfsm.ErrClosed) && n.w.t.Context().Err() == nil {
@@ -437,11 +442,11 @@ func (w *testNetwork) eventually(what string, cond func() bool) {
 }
 
 // currentMetadata returns the node's current copy of the cluster metadata.
-func (n *testNode) currentMetadata() *Document {
+func (n *testNode) currentMetadata() *metadata.Cluster {
 	if m := n.meta.Load(); m != nil && m.View() != nil {
 		return m.View().Metadata
 	}
-	return &Document{}
+	return &metadata.Cluster{}
 }
 
 // converged reports whether no move is in progress and every group's leader has the Raft configuration that the metadata specifies.
@@ -457,11 +462,11 @@ func (w *testNetwork) converged(nodes ...*testNode) bool {
 			if r == nil || !r.CanRead() {
 				continue
 			}
-			v := GroupView{Members: map[NodeID]bool{}}
+			v := plan.GroupView{Members: map[metadata.NodeID]bool{}}
 			v.Voters, v.Learners = d.Desired(uint32(group))
 			servers, _ := r.Configuration()
 			for _, s := range servers {
-				v.Members[NodeID(s.ID)] = s.Suffrage == raft.Voter
+				v.Members[metadata.NodeID(s.ID)] = s.Suffrage == raft.Voter
 			}
 			ok = v.Settled()
 		}

@@ -6,6 +6,8 @@ import (
 	"io"
 	"math"
 	"testing"
+
+	"github.com/larder-db/larder/cluster/logstream"
 )
 
 // TestShardLogIsReadableThroughAnyNode checks that every node streams a shard's log from its leader, and that truncated streams and
@@ -36,8 +38,8 @@ func testShardLogIsReadableThroughAnyNode(t *testing.T, w *testNetwork) {
 			stream, err = io.ReadAll(r)
 			return err == nil
 		})
-		read := func(stream []byte) (entries []LogEntry, err error) {
-			err = DecodeLog(bytes.NewReader(stream), 2, func(e LogEntry) error {
+		read := func(stream []byte) (entries []logstream.Entry, err error) {
+			err = logstream.Decode(bytes.NewReader(stream), 2, func(e logstream.Entry) error {
 				entries = append(entries, e)
 				return nil
 			})

@@ -3,6 +3,10 @@ package cluster
 import (
 	"fmt"
 	"testing"
+
+	"github.com/larder-db/larder/cluster/internal/clustertest"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 )
 
 // remove does what larder cluster remove does. It returns the shards that were to be merged.
@@ -11,20 +15,20 @@ func (c *balancedCluster) remove(nodes ...int) []uint32 {
 	op := c.beginRemoval(nodes...)
 	c.rest()
 	for _, node := range op.Nodes {
-		c.apply(Remove{node})
+		c.apply(metadata.Remove{Node: node})
 	}
-	if c.d.Merging != nil || c.d.isBalancing() {
+	if c.d.Merging != nil || c.d.IsBalancing() {
 		c.t.Fatalf("the merges %v and the run %+v are left", c.d.Merging, c.d.AutoBalance)
 	}
 	return op.Merge
 }
 
-func (c *balancedCluster) beginRemoval(nodes ...int) (op DrainNodes) {
+func (c *balancedCluster) beginRemoval(nodes ...int) (op metadata.DrainNodes) {
 	c.t.Helper()
 	for _, n := range nodes {
-		op.Nodes = append(op.Nodes, id(n))
+		op.Nodes = append(op.Nodes, clustertest.ID(n))
 	}
-	op.Merge = c.d.surplusShards(op.Nodes, c.reports())
+	op.Merge = plan.SurplusShards(c.d, op.Nodes, c.reports())
 	c.apply(op)
 	return op
 }
@@ -34,7 +38,7 @@ func newGrownCluster(t *testing.T, use databaseUse) *balancedCluster {
 	c := newDatabaseCluster(t, use, use, use)
 	c.add(3)
 	for db := 1; db <= 2; db++ {
-		c.apply(MoveDatabases{Databases: dbs(db)})
+		c.apply(metadata.MoveDatabases{Databases: dbs(db)})
 		c.rest()
 	}
 	return c
@@ -43,12 +47,12 @@ func newGrownCluster(t *testing.T, use databaseUse) *balancedCluster {
 func TestRemovalMergesSpreadShards(t *testing.T) {
 	for _, autoBalance := range []bool{false, true} {
 		c := newBalancedCluster(t, 3, 3, 2)
-		c.setLevel(DatabaseBalanceLevel)
-		c.apply(SetAutoBalance{Mode: balanceOn})
+		c.setLevel(metadata.DatabaseBalanceLevel)
+		c.apply(metadata.SetAutoBalance{Mode: metadata.BalanceOn})
 		c.add(3)
 		c.rest()
 		if !autoBalance {
-			c.apply(SetAutoBalance{Mode: balanceOff})
+			c.apply(metadata.SetAutoBalance{Mode: metadata.BalanceOff})
 		}
 		c.copied = 0
 		c.remove(4, 5, 6)
@@ -71,9 +75,9 @@ func TestRemovalMergesWholeDatabases(t *testing.T) {
 func TestRemovalKeepsSpreadDatabasesSpread(t *testing.T) {
 	c := newDatabaseCluster(t, largeDatabase, largeDatabase)
 	c.add(3)
-	c.apply(SpreadDatabases{Databases: dbs(0), Shards: 6, SplitTransactions: true})
+	c.apply(metadata.SpreadDatabases{Databases: dbs(0), Shards: 6, SplitTransactions: true})
 	c.rest()
-	c.apply(MoveDatabases{Databases: dbs(1)})
+	c.apply(metadata.MoveDatabases{Databases: dbs(1)})
 	c.rest()
 	c.remove(1, 2, 3)
 	own := c.d.DatabasesOn(c.d.Shard(c.shardOf(1)))
@@ -92,18 +96,18 @@ func TestRemovalKeepsShardsThatAreNeeded(t *testing.T) {
 		},
 		"a chosen number of shards": func() (*balancedCluster, []int) {
 			c := newBalancedCluster(t, 6, 12, 1)
-			c.setLevel(DatabaseBalanceLevel)
+			c.setLevel(metadata.DatabaseBalanceLevel)
 			return c, []int{4, 5, 6}
 		},
 		"busy databases that auto-balance would separate": func() (*balancedCluster, []int) {
 			c := newGrownCluster(t, busyDatabase)
-			c.apply(SetAutoBalance{Mode: balanceOn, Databases: true})
+			c.apply(metadata.SetAutoBalance{Mode: metadata.BalanceOn, Databases: true})
 			c.rest()
 			return c, []int{4, 5, 6}
 		},
 		"before the finalization": func() (*balancedCluster, []int) {
 			c := newGrownCluster(t, largeDatabase)
-			c.setLevel(MinLevel)
+			c.setLevel(metadata.MinLevel)
 			return c, []int{4, 5, 6}
 		},
 	} {
@@ -121,7 +125,7 @@ func TestDrainContinuesWithoutItsMerges(t *testing.T) {
 		"canceled": func(c *balancedCluster) {
 			for c.d.Reshard == nil && c.advance() {
 			}
-			c.apply(CancelReshard{})
+			c.apply(metadata.CancelReshard{})
 		},
 	} {
 		c := newGrownCluster(t, largeDatabase)
@@ -129,7 +133,7 @@ func TestDrainContinuesWithoutItsMerges(t *testing.T) {
 		obstacle(c)
 		c.rest()
 		for _, node := range op.Nodes {
-			c.apply(Remove{node})
+			c.apply(metadata.Remove{Node: node})
 		}
 		if len(op.Merge) != 2 || len(c.d.Shards) == 1 || c.d.Merging != nil {
 			t.Errorf("%s: %d shards are left of the merges %v, and %v is pending", name, len(c.d.Shards), op.Merge, c.d.Merging)
@@ -140,11 +144,11 @@ func TestDrainContinuesWithoutItsMerges(t *testing.T) {
 func TestUndrainEndsTheMerges(t *testing.T) {
 	c := newGrownCluster(t, largeDatabase)
 	c.beginRemoval(4, 5, 6)
-	c.apply(Undrain{id(4)})
+	c.apply(metadata.Undrain{Node: clustertest.ID(4)})
 	if c.rest(); len(c.d.Shards) != 3 {
 		t.Errorf("%d of three shards are left", len(c.d.Shards))
 	}
-	c.apply(Remove{id(5)})
+	c.apply(metadata.Remove{Node: clustertest.ID(5)})
 }
 
 func TestMovesAndMergesKeepOmittedDatabasesApart(t *testing.T) {
@@ -157,13 +161,15 @@ func TestMovesAndMergesKeepOmittedDatabasesApart(t *testing.T) {
 		}
 	}
 	for db := 2; db <= 3; db++ {
-		c.apply(ConfigureDatabase{DB: db, NoBackup: new(true)})
+		c.apply(metadata.ConfigureDatabase{DB: db, NoBackup: new(true)})
 	}
-	c.change(func(d Document) (Document, error) { return d.beginBackupMove(dbs(2, 3), c.reports(), 0) })
+	c.change(func(d metadata.Cluster) (metadata.Cluster, error) {
+		return plan.BeginBackupMove(d, dbs(2, 3), c.reports(), 0)
+	})
 	c.rest()
 	expectApart("on three nodes", 2)
 
-	c.apply(SetAutoBalance{Mode: balanceOn, Databases: true})
+	c.apply(metadata.SetAutoBalance{Mode: metadata.BalanceOn, Databases: true})
 	c.add(9)
 	c.rest()
 	expectApart("on twelve nodes", 4)

@@ -8,16 +8,19 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/internal/clustertest"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm"
 )
 
 // applyAsBatch queues operations behind a blocked update, so that the leader handles them as one batch, and returns their results. The
 // blocked update calls beforeBatch when it resumes.
-func applyAsBatch(t *testing.T, m *Meta, beforeBatch func(), list ...Op) ([]opDone, []error) {
+func applyAsBatch(t *testing.T, m *control.Meta, beforeBatch func(), list ...metadata.Op) ([]control.OpDone, []error) {
 	busy, release := make(chan struct{}), make(chan struct{})
 	var calls sync.WaitGroup
 	calls.Go(func() {
-		_, _ = m.Update(t.Context(), func(d Document) (Document, error) { // a no-op update
+		_, _ = m.Update(t.Context(), func(d metadata.Cluster) (metadata.Cluster, error) { // a no-op update
 			close(busy)
 			<-release
 			beforeBatch()
@@ -25,7 +28,7 @@ func applyAsBatch(t *testing.T, m *Meta, beforeBatch func(), list ...Op) ([]opDo
 		})
 	})
 	<-busy
-	done, errs := make([]opDone, len(list)), make([]error, len(list))
+	done, errs := make([]control.OpDone, len(list)), make([]error, len(list))
 	for i, o := range list {
 		calls.Go(func() { done[i], errs[i] = m.Apply(t.Context(), o) })
 		synctest.Wait()
@@ -54,11 +57,11 @@ func TestQueuedUpdatesShareOneVersion(t *testing.T) {
 	inSimulatedTime(t, func(t *testing.T, w *testNetwork) {
 		nodes := w.startCluster(2, 3)
 		leader := w.metaLeader(nodes)
-		one := func(from, to uint32, slot uint16) Op {
-			return MigrateSlots{From: from, To: to, Slots: []Range{{From: slot, To: slot}}}
+		one := func(from, to uint32, slot uint16) metadata.Op {
+			return metadata.MigrateSlots{From: from, To: to, Slots: []metadata.Range{{From: slot, To: slot}}}
 		}
-		done, errs := applyAsBatch(t, leader.meta.Load(), func() {}, one(1, 2, 0), one(1, 2, 0), RemoveShard{7}, one(2, 1, Slots-1))
-		if errs[0] != nil || !errors.Is(errs[1], ErrRefused) || !errors.Is(errs[2], ErrRefused) || errs[3] != nil {
+		done, errs := applyAsBatch(t, leader.meta.Load(), func() {}, one(1, 2, 0), one(1, 2, 0), metadata.RemoveShard{Shard: 7}, one(2, 1, metadata.Slots-1))
+		if errs[0] != nil || !errors.Is(errs[1], metadata.ErrRefused) || !errors.Is(errs[2], metadata.ErrRefused) || errs[3] != nil {
 			t.Fatal(errs)
 		}
 		if done[0].Version != done[3].Version || done[3].LastID != done[0].LastID+1 {
@@ -76,7 +79,7 @@ func TestQueuedUpdatesShareOneVersion(t *testing.T) {
 func TestUncommittedUpdateDoesNotCauseRefusal(t *testing.T) {
 	inSimulatedTime(t, func(t *testing.T, w *testNetwork) {
 		leader := w.metaLeader(w.startCluster(2, 3))
-		o := MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 0}}}
+		o := metadata.MigrateSlots{From: 1, To: 2, Slots: []metadata.Range{{From: 0, To: 0}}}
 		_, errs := applyAsBatch(t, leader.meta.Load(), leader.isolate, o, o)
 		for _, err := range errs {
 			if !errors.Is(err, raftfsm.ErrIndeterminate) {
@@ -90,26 +93,26 @@ func TestUncommittedUpdateDoesNotCauseRefusal(t *testing.T) {
 // slots wait for.
 func TestLargeClusterThrottlesMetadataUpdates(t *testing.T) {
 	inSimulatedTime(t, func(t *testing.T, w *testNetwork) {
-		n := w.start(makeNode(1, ""))
+		n := w.start(clustertest.Node(1, ""))
 		n.bootstrap(2, 1)
 		w.eventually("the shards are bootstrapped", func() bool { return n.currentMetadata().Version > 0 && n.currentMetadata().Shards[1].Born })
 		n.agent.Close() // the agent would contact the other nodes, which do not exist
 		m := n.meta.Load()
-		_, err := m.Update(t.Context(), func(d Document) (Document, error) {
-			d.Nodes = makeNodes(1, 100, 0)
+		_, err := m.Update(t.Context(), func(d metadata.Cluster) (metadata.Cluster, error) {
+			d.Nodes = clustertest.Nodes(1, 100, 0)
 			return d, nil
 		})
 		w.check(err)
 		id := n.currentMetadata().NextID
 		for _, c := range []struct {
-			op        Op
+			op        metadata.Op
 			throttled bool
 		}{
-			{MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 0}}}, true},
-			{AttemptMigration{Migration: id}, true},
-			{OwnMigration{Migration: id, Attempt: 1}, false},
-			{FlipMigration{Migration: id, Attempt: 1}, false},
-			{EndMigration{Migration: id}, true},
+			{metadata.MigrateSlots{From: 1, To: 2, Slots: []metadata.Range{{From: 0, To: 0}}}, true},
+			{metadata.AttemptMigration{Migration: id}, true},
+			{metadata.OwnMigration{Migration: id, Attempt: 1}, false},
+			{metadata.FlipMigration{Migration: id, Attempt: 1}, false},
+			{metadata.EndMigration{Migration: id}, true},
 		} {
 			begun := time.Now()
 			_, err := m.Apply(t.Context(), c.op)

@@ -1,62 +1,21 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"net/http"
 	"net/http/httptest"
-	"runtime"
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/internal/clustertest"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/raftfsm"
 )
-
-func FuzzCommands(f *testing.F) {
-	f.Add(encodeCommands(nil))
-	f.Add(encodeCommands([][][]byte{commandArgs("LARDER.SLOTS", "STATE", ""), commandArgs("x")}))
-	f.Add([]byte{255, 255, 255, 255, 255, 255, 255, 255, 255, 1})
-	f.Fuzz(func(t *testing.T, b []byte) {
-		commands, err := decodeCommands(b)
-		if err != nil {
-			return
-		}
-		again, err := decodeCommands(encodeCommands(commands))
-		if err != nil || len(again) != len(commands) {
-			t.Fatal(again, err)
-		}
-		for i, args := range commands {
-			if len(args) != len(again[i]) || !bytes.Equal(bytes.Join(args, []byte{0}), bytes.Join(again[i], []byte{0})) {
-				t.Fatalf("%q became %q", args, again[i])
-			}
-		}
-	})
-}
-
-// TestDecodeCommandsBoundsAllocation checks that input with a huge count of commands or arguments is rejected without allocating many
-// times its size.
-func TestDecodeCommandsBoundsAllocation(t *testing.T) {
-	const n = 1 << 20
-	for _, b := range [][]byte{
-		append(binary.AppendUvarint(nil, n), make([]byte, n)...),                     // commands without arguments
-		append(binary.AppendUvarint(append([]byte(nil), 1), n), make([]byte, n)...),  // empty arguments
-		append(binary.AppendUvarint(nil, n), bytes.Repeat([]byte{0xff, 0x7f}, n)...), // truncated input
-		append(binary.AppendUvarint(append([]byte(nil), 1), n), bytes.Repeat([]byte{0xff, 0x7f}, n)...),
-	} {
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		_, err := decodeCommands(b)
-		runtime.ReadMemStats(&after)
-		if allocated := after.TotalAlloc - before.TotalAlloc; !errors.Is(err, errMalformedCommands) || allocated > 8*n {
-			t.Errorf("%x…: %d bytes of input allocated %d, %v", b[:8], len(b), allocated, err)
-		}
-	}
-}
 
 // TestRemoteLogFindsTheLeader checks that commands reach the shard's leader despite a wrong hint, and that only migration commands are
 // accepted.
@@ -71,12 +30,12 @@ func testRemoteLogFindsTheLeader(t *testing.T, w *testNetwork) {
 		from = nodes[1] // a follower
 	}
 	w.eventually("the follower has the metadata", func() bool { return from.currentMetadata().Shard(1) != nil })
-	log := RemoteLog{Shard: 1, Client: from.client, View: from.meta.Load().View, Patience: 5 * time.Second,
-		Local:  func(uint32) ShardLog { return nil },
-		Leader: func(uint32) NodeID { return from.self.ID }} // a wrong hint
+	log := control.RemoteLog{Shard: 1, Client: from.client, View: from.meta.Load().View, Patience: 5 * time.Second,
+		Local:  func(uint32) control.ShardLog { return nil },
+		Leader: func(uint32) metadata.NodeID { return from.self.ID }} // a wrong hint
 	slots := []keyspace.SlotRange{{From: 1, To: 2}}
 	replies, err := log.Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsState, 1, 1, slots), command.SlotsArgs(command.SlotsState, 1, 0, slots)})
-	if err != nil || len(replies) != 2 || replies[0].firstNumber() != 2 || !errors.Is(replies[1].Err(), keyspace.ErrStale) {
+	if err != nil || len(replies) != 2 || replies[0].FirstNumber() != 2 || !errors.Is(replies[1].Err(), keyspace.ErrStale) {
 		t.Errorf("want one success and one ErrStale, got %+v, %v", replies, err)
 	}
 	large := command.ImportArgs(keyspace.ImportHead{Migration: 1, Attempt: 1, Entry: 1}, make([]byte, (90<<20)/long.RaceFactor)) // a large request in any case
@@ -84,7 +43,7 @@ func testRemoteLogFindsTheLeader(t *testing.T, w *testNetwork) {
 		replies, err := log.Propose(ctx, [][][]byte{large})
 		return err == nil && len(replies) == 1 && replies[0].Error != ""
 	})
-	if _, err := log.Propose(ctx, [][][]byte{commandArgs("SET", "a", "1")}); err == nil {
+	if _, err := log.Propose(ctx, [][][]byte{clustertest.Args("SET", "a", "1")}); err == nil {
 		t.Error("a client command was accepted")
 	}
 	log.Shard, log.Patience = 9, 50*time.Millisecond

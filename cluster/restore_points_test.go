@@ -18,6 +18,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/agent"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/internal/clustertest"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -68,10 +73,10 @@ func newPairWorkload(t *testing.T, w *testNetwork) (l *pairWorkload, stop func()
 }
 
 // log returns a shard's log, accessed through the first node.
-func (l *pairWorkload) log(shard uint32) ShardLog {
+func (l *pairWorkload) log(shard uint32) control.ShardLog {
 	n := l.nodes[0]
-	return RemoteLog{Shard: shard, Client: n.client, View: n.meta.Load().View, Local: n.shardLog, Patience: 5 * time.Second,
-		Leader: func(uint32) NodeID { return "" }}
+	return control.RemoteLog{Shard: shard, Client: n.client, View: n.meta.Load().View, Local: n.shardLog, Patience: 5 * time.Second,
+		Leader: func(uint32) metadata.NodeID { return "" }}
 }
 
 // set writes a key on the leader of the shard that owns it, with retries. It returns false if the workload stops first.
@@ -87,13 +92,13 @@ func (l *pairWorkload) set(key string, n int64) bool {
 				if !group.CanRead() {
 					continue
 				}
-				replies := &logReplies{list: make([]LogReply, 1)}
+				replies := &control.LogReplies{List: make([]control.LogReply, 1)}
 				b := &engine.Batch{Replies: replies}
-				args := commandArgs("SET", key, strconv.FormatInt(n, 10))
+				args := clustertest.Args("SET", key, strconv.FormatInt(n, 10))
 				b.AddWrite(command.Lookup(args[0]), 0, args)
 				done := make(chan error, 1)
 				group.Propose(&raftfsm.Proposal{Batch: b, Done: func(_ *raftfsm.Proposal, err error) { done <- err }})
-				if err := <-done; err == nil && replies.list[0].Error == "" {
+				if err := <-done; err == nil && replies.List[0].Error == "" {
 					return true
 				}
 			}
@@ -125,7 +130,7 @@ func (l *pairWorkload) run() {
 			time.Sleep(400 * time.Millisecond)
 		}
 	})
-	for _, slots := range []Range{{From: 0, To: 999}, {From: 6000, To: 6999}} {
+	for _, slots := range []metadata.Range{{From: 0, To: 999}, {From: 6000, To: 6999}} {
 		l.workers.Go(func() {
 			for to := uint32(3); l.ctx.Err() == nil; to = to%3 + 1 {
 				l.migrate(slots, to)
@@ -136,13 +141,13 @@ func (l *pairWorkload) run() {
 }
 
 // migrate migrates slots to a shard, restarting the migrator until it completes.
-func (l *pairWorkload) migrate(slots Range, to uint32) {
+func (l *pairWorkload) migrate(slots metadata.Range, to uint32) {
 	meta := l.nodes[0].meta.Load()
-	from := ownerOf(meta.View().Metadata, slots.From)
+	from := clustertest.OwnerOf(meta.View().Metadata, slots.From)
 	if from == to {
 		return
 	}
-	_, id, err := meta.Begin(l.ctx, &MigrateSlots{From: from, To: to, Slots: []Range{slots}})
+	_, id, err := meta.Begin(l.ctx, &metadata.MigrateSlots{From: from, To: to, Slots: []metadata.Range{slots}})
 	for err == nil && l.ctx.Err() == nil {
 		for _, n := range l.nodes {
 			log := n.shardLog(from)
@@ -152,7 +157,7 @@ func (l *pairWorkload) migrate(slots Range, to uint32) {
 			n.mu.Lock()
 			e := n.replicas[from].engine
 			n.mu.Unlock()
-			g := NewMigrator(MigratorOptions{Metadata: n.meta.Load(), Source: log, Export: e.SlotExport, Seed: e.Keys().Seed, Target: l.log})
+			g := agent.NewMigrator(agent.MigratorOptions{Metadata: n.meta.Load(), Source: log, Export: e.SlotExport, Seed: e.Keys().Seed, Target: l.log})
 			ctx, cancel := context.WithTimeout(l.ctx, 5*time.Second)
 			_ = g.Run(ctx, id) // fails if the leader changes
 			cancel()
@@ -165,8 +170,8 @@ func (l *pairWorkload) migrate(slots Range, to uint32) {
 	}
 }
 
-func (l *pairWorkload) marker(n *testNode) *Marker {
-	return &Marker{Self: n.self.ID, Latest: n.meta.Load().Latest, Client: n.client, Markable: n.markable, Clock: time.Now}
+func (l *pairWorkload) marker(n *testNode) *control.Marker {
+	return &control.Marker{Self: n.self.ID, Latest: n.meta.Load().Latest, Client: n.client, Markable: n.markable, Clock: time.Now}
 }
 
 // replayedShard is a shard's state, rebuilt from a prefix of its log.
@@ -187,7 +192,7 @@ func newReplayedShard(t *testing.T) *replayedShard {
 }
 
 // advance applies a shard's log up to a position, reading from any node that has that entry.
-func (r *replayedShard) advance(t *testing.T, nodes []*testNode, shard uint32, to Position) {
+func (r *replayedShard) advance(t *testing.T, nodes []*testNode, shard uint32, to metadata.Position) {
 	t.Helper()
 	for _, n := range nodes {
 		log := n.log.Shard(uint64(shard))
@@ -223,7 +228,7 @@ func (b *bulkCapture) Null()            {}
 func (r *replayedShard) get(t *testing.T, key string) (n int64) {
 	t.Helper()
 	var text bulkCapture
-	if _, err := r.e.Detached(command.Lookup([]byte("GET")), 0, commandArgs("GET", key), r.e.Clock(), 0, &text); err != nil {
+	if _, err := r.e.Detached(command.Lookup([]byte("GET")), 0, clustertest.Args("GET", key), r.e.Clock(), 0, &text); err != nil {
 		t.Fatal(err)
 	}
 	n, _ = strconv.ParseInt(string(text.bytes), 10, 64) // 0 if the key is missing
@@ -240,7 +245,7 @@ func testRestorePointsAreConsistentAcrossShards(t *testing.T, w *testNetwork) {
 	l, stop := newPairWorkload(t, w)
 	l.run()
 	var mu sync.Mutex
-	var cuts []Cut
+	var cuts []metadata.Cut
 	var marking sync.WaitGroup
 	began := time.Now()
 	enough := func() bool {
@@ -253,7 +258,7 @@ func testRestorePointsAreConsistentAcrossShards(t *testing.T, w *testNetwork) {
 			for m := l.marker(n); !enough() && t.Context().Err() == nil; {
 				cut, err := m.Cut(t.Context())
 				if err != nil {
-					if !errors.Is(err, ErrNoRestorePoint) {
+					if !errors.Is(err, metadata.ErrNoRestorePoint) {
 						t.Error(err)
 					}
 					t.Log(err)
@@ -272,7 +277,7 @@ func testRestorePointsAreConsistentAcrossShards(t *testing.T, w *testNetwork) {
 	t.Logf("%d restore points, %d pairs, in %v", len(cuts), l.pairs.Load(), time.Since(began))
 
 	shards := map[uint32]*replayedShard{1: newReplayedShard(t), 2: newReplayedShard(t), 3: newReplayedShard(t)}
-	var last Cut
+	var last metadata.Cut
 	moved := map[uint32]bool{}
 	for _, cut := range sortCuts(cuts) {
 		for id, r := range shards {
@@ -309,7 +314,7 @@ func testRestorePointsAreConsistentAcrossShards(t *testing.T, w *testNetwork) {
 }
 
 // sortCuts sorts restore points by their index in the log of shard 1.
-func sortCuts(cuts []Cut) []Cut {
+func sortCuts(cuts []metadata.Cut) []metadata.Cut {
 	for i := range cuts {
 		for j := i; j > 0 && cuts[j].Shards[1].Index < cuts[j-1].Shards[1].Index; j-- {
 			cuts[j], cuts[j-1] = cuts[j-1], cuts[j]
@@ -321,7 +326,7 @@ func sortCuts(cuts []Cut) []Cut {
 // memoryRestorePoints stores named restore points in memory.
 type memoryRestorePoints struct {
 	mu   sync.Mutex
-	list []RestorePoint
+	list []admin.RestorePoint
 }
 
 func (m *memoryRestorePoints) Takes(_ context.Context, name string) error {
@@ -331,14 +336,14 @@ func (m *memoryRestorePoints) Takes(_ context.Context, name string) error {
 	return nil
 }
 
-func (m *memoryRestorePoints) Keep(_ context.Context, c RestorePoint) error {
+func (m *memoryRestorePoints) Keep(_ context.Context, c admin.RestorePoint) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.list = append(m.list, c)
 	return nil
 }
 
-func (m *memoryRestorePoints) List(context.Context) ([]RestorePoint, error) {
+func (m *memoryRestorePoints) List(context.Context) ([]admin.RestorePoint, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.list, nil
@@ -354,19 +359,19 @@ func testAdminAPIStoresOnlyNamedRestorePoints(t *testing.T, w *testNetwork) {
 	l, stop := newPairWorkload(t, w)
 	defer stop()
 	c := l.nodes[2].admin("secret")
-	var made RestorePoint
-	if err := c.Call(t.Context(), http.MethodPost, "/v1/marks", MakeRestorePoint{Name: "deploy"}, &made); err != nil || made.Name != "deploy" || len(made.Shards) != 3 || made.Time == 0 {
+	var made admin.RestorePoint
+	if err := c.Call(t.Context(), http.MethodPost, "/v1/marks", admin.MakeRestorePoint{Name: "deploy"}, &made); err != nil || made.Name != "deploy" || len(made.Shards) != 3 || made.Time == 0 {
 		t.Errorf("creating a named restore point: %+v, %v", made, err)
 	}
 	cut, err := c.Cut(t.Context())
 	if err != nil || cut.Shards[1].Index <= made.Shards[1].Index {
 		t.Errorf("%+v after %+v, %v", cut, made, err)
 	}
-	var list []RestorePoint
-	if err := c.Call(t.Context(), http.MethodGet, "/v1/marks", nil, &list); err != nil || !reflect.DeepEqual(list, []RestorePoint{made}) {
+	var list []admin.RestorePoint
+	if err := c.Call(t.Context(), http.MethodGet, "/v1/marks", nil, &list); err != nil || !reflect.DeepEqual(list, []admin.RestorePoint{made}) {
 		t.Errorf("want only the named restore point: %+v, %v", list, err)
 	}
-	if err := c.Call(t.Context(), http.MethodPost, "/v1/marks", MakeRestorePoint{Name: "bad"}, nil); err == nil || !strings.Contains(err.Error(), "invalid name") {
+	if err := c.Call(t.Context(), http.MethodPost, "/v1/marks", admin.MakeRestorePoint{Name: "bad"}, nil); err == nil || !strings.Contains(err.Error(), "invalid name") {
 		t.Error(err)
 	}
 }

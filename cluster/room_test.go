@@ -10,6 +10,10 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/larder-db/larder/cluster/internal/clustertest"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -19,22 +23,22 @@ const gb = 1 << 30
 // overfills a node.
 type sizedCluster struct {
 	t        rapid.TB
-	d        Document
-	silence  Silence
-	planner  Planner
+	d        metadata.Cluster
+	silence  plan.Silence
+	planner  plan.Planner
 	capacity int64
 	slots    []int64 // the size of each slot
 	durable  bool
-	unfit    map[NodeID]bool
+	unfit    map[metadata.NodeID]bool
 	moves    int
 }
 
 // newSizedCluster returns a settled, empty cluster in three zones, whose nodes have a capacity of 100 GB.
 func newSizedCluster(t rapid.TB, nodes, shards int) *sizedCluster {
-	c := &sizedCluster{t: t, silence: Silence{}, planner: Planner{ReplaceAfter: time.Minute}, capacity: 100 * gb, slots: make([]int64, Slots), unfit: map[NodeID]bool{}}
+	c := &sizedCluster{t: t, silence: plan.Silence{}, planner: plan.Planner{ReplaceAfter: time.Minute}, capacity: 100 * gb, slots: make([]int64, metadata.Slots), unfit: map[metadata.NodeID]bool{}}
 	c.planner.EnsureDefaults()
 	var err error
-	if c.d, err = Found(clusterID, 1, sizedNode(1), shards, 3); err != nil {
+	if c.d, err = metadata.Found(clustertest.ClusterID, 1, sizedNode(1), shards, 3); err != nil {
 		t.Fatal(err)
 	}
 	c.join(nodes - 1)
@@ -42,14 +46,14 @@ func newSizedCluster(t rapid.TB, nodes, shards int) *sizedCluster {
 	return c
 }
 
-func sizedNode(n int) Node {
-	node := makeNodes(n, 1, 3)[0]
+func sizedNode(n int) metadata.Node {
+	node := clustertest.Nodes(n, 1, 3)[0]
 	return node
 }
 
-func (c *sizedCluster) change(change func(Document) (Document, error)) bool {
+func (c *sizedCluster) change(change func(metadata.Cluster) (metadata.Cluster, error)) bool {
 	c.t.Helper()
-	next, changed, err := applyChange(c.d, change)
+	next, changed, err := metadata.ApplyChange(c.d, change)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -57,12 +61,12 @@ func (c *sizedCluster) change(change func(Document) (Document, error)) bool {
 	return changed
 }
 
-func (c *sizedCluster) apply(o Op) { c.t.Helper(); c.change(o.Apply) }
+func (c *sizedCluster) apply(o metadata.Op) { c.t.Helper(); c.change(o.Apply) }
 
 func (c *sizedCluster) join(n int) {
 	c.t.Helper()
 	for range n {
-		c.apply(Join{Node: sizedNode(len(c.d.Nodes) + 1)})
+		c.apply(metadata.Join{Node: sizedNode(len(c.d.Nodes) + 1)})
 	}
 	c.settle()
 }
@@ -70,20 +74,20 @@ func (c *sizedCluster) join(n int) {
 // fill gives the shards sizes in GB. The last size applies to all further shards.
 func (c *sizedCluster) fill(sizes ...int64) {
 	for i, s := range c.d.Shards {
-		for slot := range slotsIn(s.Slots) {
-			c.slots[slot] = sizes[min(i, len(sizes)-1)] * gb / int64(CountSlots(s.Slots))
+		for slot := range metadata.SlotsIn(s.Slots) {
+			c.slots[slot] = sizes[min(i, len(sizes)-1)] * gb / int64(metadata.CountSlots(s.Slots))
 		}
 	}
 }
 
-func (c *sizedCluster) sizeOf(ranges []Range) (bytes int64) {
-	for slot := range slotsIn(ranges) {
+func (c *sizedCluster) sizeOf(ranges []metadata.Range) (bytes int64) {
+	for slot := range metadata.SlotsIn(ranges) {
 		bytes += c.slots[slot]
 	}
 	return bytes
 }
 
-func (c *sizedCluster) used(node NodeID) (bytes int64) {
+func (c *sizedCluster) used(node metadata.NodeID) (bytes int64) {
 	for _, s := range c.d.Shards {
 		if slices.Contains(s.Replicas, node) {
 			bytes += c.sizeOf(s.Slots)
@@ -93,22 +97,22 @@ func (c *sizedCluster) used(node NodeID) (bytes int64) {
 }
 
 // sizes returns what the responsive nodes would report.
-func (c *sizedCluster) sizes(weights bool) *sizeTable {
-	var reports []*NodeSizes
+func (c *sizedCluster) sizes(weights bool) *plan.SizeTable {
+	var reports []*plan.NodeSizes
 	for _, n := range c.d.Nodes {
 		if c.silence[n.ID] > 0 {
 			continue
 		}
-		report := &NodeSizes{Node: n.ID, Capacity: Size{Disk: c.capacity}, Unfit: c.unfit[n.ID], Replicas: map[uint32]ReplicaSize{}}
+		report := &plan.NodeSizes{Node: n.ID, Capacity: plan.Size{Disk: c.capacity}, Unfit: c.unfit[n.ID], Replicas: map[uint32]plan.ReplicaSize{}}
 		for _, s := range c.d.Shards {
 			if !slices.Contains(s.Replicas, n.ID) {
 				continue
 			}
-			first := slices.IndexFunc(s.Replicas, func(id NodeID) bool { return c.silence[id] == 0 })
-			r := ReplicaSize{Size: Size{Disk: c.sizeOf(s.Slots)}, Current: true, Leads: s.Replicas[first] == n.ID, Evictable: !c.durable}
+			first := slices.IndexFunc(s.Replicas, func(id metadata.NodeID) bool { return c.silence[id] == 0 })
+			r := plan.ReplicaSize{Size: plan.Size{Disk: c.sizeOf(s.Slots)}, Current: true, Leads: s.Replicas[first] == n.ID, Evictable: !c.durable}
 			if weights && r.Leads {
 				r.SlotWeights = map[uint16]int64{}
-				for slot := range slotsIn(s.Slots) {
+				for slot := range metadata.SlotsIn(s.Slots) {
 					r.SlotWeights[slot] = c.slots[slot]
 				}
 			}
@@ -116,10 +120,10 @@ func (c *sizedCluster) sizes(weights bool) *sizeTable {
 		}
 		reports = append(reports, report)
 	}
-	return newSizeTable(&c.d, reports)
+	return plan.NewSizeTable(&c.d, reports)
 }
 
-func (c *sizedCluster) checkRoom(node NodeID, more int64, cause any) {
+func (c *sizedCluster) checkRoom(node metadata.NodeID, more int64, cause any) {
 	c.t.Helper()
 	if used := c.used(node) + more; used > c.capacity {
 		c.t.Fatalf("%+v puts %d GB on a node with room for %d", cause, used/gb, c.capacity/gb)
@@ -132,15 +136,17 @@ func (c *sizedCluster) settle() {
 	for range 1000 {
 		for _, s := range c.d.Shards {
 			if !s.Born {
-				c.apply(SetBorn{s.ID, s.Founder})
+				c.apply(metadata.SetBorn{Shard: s.ID, Node: s.Founder})
 			}
 		}
 		sizes := c.sizes(false)
-		if !c.change(func(d Document) (Document, error) { return c.planner.plan(d, c.silence, sizes, 0), nil }) {
+		if !c.change(func(d metadata.Cluster) (metadata.Cluster, error) {
+			return c.planner.PlanWithSizes(d, c.silence, sizes, 0), nil
+		}) {
 			return
 		}
 		for _, m := range c.d.Moves {
-			if m.To != "" && !c.planner.evictForReplicas {
+			if m.To != "" && !c.planner.EvictForReplicas {
 				var leaving int64
 				for _, other := range c.d.Moves {
 					if other.From == m.To {
@@ -152,13 +158,13 @@ func (c *sizedCluster) settle() {
 		}
 		for _, m := range c.d.Moves {
 			c.moves++
-			c.apply(EndMove{m.ID, m.To})
+			c.apply(metadata.EndMove{Move: m.ID, To: m.To})
 		}
 	}
 	c.t.Fatal("the planner does not converge")
 }
 
-func (c *sizedCluster) lose(node NodeID) {
+func (c *sizedCluster) lose(node metadata.NodeID) {
 	c.t.Helper()
 	c.silence[node] = time.Hour
 	c.settle()
@@ -166,12 +172,12 @@ func (c *sizedCluster) lose(node NodeID) {
 
 func (c *sizedCluster) expectWarning(want string) {
 	c.t.Helper()
-	if got := c.d.roomWarning(c.sizes(false), &c.planner); !strings.Contains(got, want) || want == "" && got != "" {
+	if got := status.RoomWarning(&c.d, c.sizes(false), &c.planner); !strings.Contains(got, want) || want == "" && got != "" {
 		c.t.Errorf("the warning is %q, want %q", got, want)
 	}
 }
 
-func (c *sizedCluster) expectUsed(node NodeID, wantGB int64) {
+func (c *sizedCluster) expectUsed(node metadata.NodeID, wantGB int64) {
 	c.t.Helper()
 	if got := (c.used(node) + gb/2) / gb; got != wantGB {
 		c.t.Errorf("node %s has %d GB, want %d", c.d.Node(node).Client, got, wantGB)
@@ -186,19 +192,19 @@ func TestLostNodeIsNotReplacedWithoutRoom(t *testing.T) {
 		c.expectWarning("")
 		c.fill(60)
 		c.expectWarning("could not be replaced if one were lost, because node 10.0.0.")
-		c.lose(id(6))
-		c.expectUsed(id(6), 60)
+		c.lose(clustertest.ID(6))
+		c.expectUsed(clustertest.ID(6), 60)
 		c.expectWarning("needs a new replica, but node 10.0.0.")
 		c.expectWarning("lacks 21.5 GB of disk space")
 
-		c.planner.evictForReplicas = true
-		if c.settle(); (c.used(id(6)) > 0) != durable {
-			t.Errorf("with evict-for-replicas and durable=%v, the lost node has %d bytes", durable, c.used(id(6)))
+		c.planner.EvictForReplicas = true
+		if c.settle(); (c.used(clustertest.ID(6)) > 0) != durable {
+			t.Errorf("with evict-for-replicas and durable=%v, the lost node has %d bytes", durable, c.used(clustertest.ID(6)))
 		}
 		if durable {
 			c.join(1)
-			c.expectUsed(id(6), 0)
-			c.expectUsed(id(7), 60)
+			c.expectUsed(clustertest.ID(6), 0)
+			c.expectUsed(clustertest.ID(7), 60)
 		}
 	}
 }
@@ -207,12 +213,12 @@ func TestRoomComesBeforeZones(t *testing.T) {
 	c := newSizedCluster(t, 6, 2)
 	c.join(1) // a spare in the zone of nodes 1 and 4
 	c.fill(60)
-	c.lose(id(6))
-	c.expectUsed(id(6), 0)
-	c.expectUsed(id(7), 60)
+	c.lose(clustertest.ID(6))
+	c.expectUsed(clustertest.ID(6), 0)
+	c.expectUsed(clustertest.ID(7), 60)
 	c.fill(10) // now the neighbor has room, and the zones are evened out
 	c.settle()
-	c.expectUsed(id(3), 20)
+	c.expectUsed(clustertest.ID(3), 20)
 }
 
 func TestEmptyNodeReplacesNodeOfFullCache(t *testing.T) {
@@ -222,18 +228,18 @@ func TestEmptyNodeReplacesNodeOfFullCache(t *testing.T) {
 		c.capacity = 98 * gb
 		replacement := sizedNode(4)
 		replacement.Peer, replacement.Client = c.d.Nodes[2].Peer, c.d.Nodes[2].Client
-		c.apply(Join{Node: replacement, Superseded: []NodeID{id(3)}})
+		c.apply(metadata.Join{Node: replacement, Superseded: []metadata.NodeID{clustertest.ID(3)}})
 
-		c.silence[id(3)], c.silence[id(4)] = time.Hour, time.Millisecond // the new node is alive, but has not reported yet
+		c.silence[clustertest.ID(3)], c.silence[clustertest.ID(4)] = time.Hour, time.Millisecond // the new node is alive, but has not reported yet
 		c.settle()
-		if got := c.d.Shards[0].Replicas; !slices.Contains(got, id(3)) {
+		if got := c.d.Shards[0].Replicas; !slices.Contains(got, clustertest.ID(3)) {
 			t.Fatalf("before a replacement is known to fit, the replicas are %v", got)
 		}
 
-		delete(c.silence, id(4))
-		c.planner.evictForReplicas, c.durable = true, true // turns the model's check off, and allows no eviction
+		delete(c.silence, clustertest.ID(4))
+		c.planner.EvictForReplicas, c.durable = true, true // turns the model's check off, and allows no eviction
 		c.settle()
-		if got, want := c.used(id(4)), c.used(id(1)); got != want {
+		if got, want := c.used(clustertest.ID(4)), c.used(clustertest.ID(1)); got != want {
 			t.Errorf("%d shards: the new node has %d bytes, want %d", shards, got, want)
 		}
 	}
@@ -243,33 +249,33 @@ func TestUpgradeAloneMovesNoData(t *testing.T) {
 	c := newSizedCluster(t, 6, 8)
 	c.d.BalanceBytes = false
 	for _, s := range c.d.Shards {
-		for slot := range slotsIn(s.Slots) {
-			if slices.Contains(s.Replicas, id(1)) {
+		for slot := range metadata.SlotsIn(s.Slots) {
+			if slices.Contains(s.Replicas, clustertest.ID(1)) {
 				c.slots[slot] = 5 << 20
 			}
 		}
 	}
 	for _, n := range c.d.Nodes {
-		c.apply(Join{ClusterID: clusterID, Node: n})
+		c.apply(metadata.Join{ClusterID: clustertest.ClusterID, Node: n})
 	}
 	if c.settle(); c.moves != 0 {
 		t.Fatalf("%d replicas have moved", c.moves)
 	}
-	c.apply(Rebalance{})
+	c.apply(metadata.Rebalance{})
 	c.settle()
-	c.expectUsed(id(1), 20)
-	c.expectUsed(id(4), 20)
+	c.expectUsed(clustertest.ID(1), 20)
+	c.expectUsed(clustertest.ID(4), 20)
 }
 
 func TestBalanceHasHysteresisAndAvoidsUnfitNodes(t *testing.T) {
 	c := newSizedCluster(t, 3, 12)
 	c.fill(5)
-	c.unfit[id(4)] = true
+	c.unfit[clustertest.ID(4)] = true
 	c.join(3)
-	c.expectUsed(id(4), 0)
+	c.expectUsed(clustertest.ID(4), 0)
 	clear(c.unfit)
 	c.settle()
-	c.expectUsed(id(4), 30)
+	c.expectUsed(clustertest.ID(4), 30)
 	c.moves = 0
 	for round := range 12 {
 		sizes := slices.Repeat([]int64{5}, 12)
@@ -299,7 +305,7 @@ func TestNoMoveOverfillsNode(t *testing.T) {
 			case 0:
 				c.join(1)
 			case 1:
-				c.d = applyIfAccepted(c.d, Drain{node})
+				c.d = clustertest.ApplyIfAccepted(c.d, metadata.Drain{Node: node})
 			case 2:
 				if len(c.silence) < 2 {
 					c.silence[node] = time.Hour
@@ -319,16 +325,16 @@ func TestRoomCountsMigrationsAndMemory(t *testing.T) {
 	c := newSizedCluster(t, 6, 2)
 	c.fill(45, 20)
 	node := c.d.Shards[1].Replicas[0]
-	if !newRoom(&c.d, c.sizes(false), false).fits(node, 1, forRepair) {
+	if !plan.NewRoom(&c.d, c.sizes(false), false).Fits(node, 1, plan.ForRepair) {
 		t.Fatal("65 GB do not fit")
 	}
-	c.apply(MigrateSlots{From: 1, To: 2, Slots: c.d.Shards[0].Slots})
-	if newRoom(&c.d, c.sizes(false), false).fits(node, 1, forRepair) {
+	c.apply(metadata.MigrateSlots{From: 1, To: 2, Slots: c.d.Shards[0].Slots})
+	if plan.NewRoom(&c.d, c.sizes(false), false).Fits(node, 1, plan.ForRepair) {
 		t.Error("110 GB fit")
 	}
 
 	c.d.Migrations = nil
-	reports := slices.Collect(maps.Values(c.sizes(false).nodes))
+	reports := slices.Collect(maps.Values(c.sizes(false).Nodes))
 	for _, n := range reports {
 		n.Capacity.Memory = 10e9
 		for shard, r := range n.Replicas {
@@ -336,18 +342,8 @@ func TestRoomCountsMigrationsAndMemory(t *testing.T) {
 			n.Replicas[shard] = r
 		}
 	}
-	short := shortage{node: node, shard: 1, lack: newRoom(&c.d, newSizeTable(&c.d, reports), false).lackForReplica(node, 1, forRepair)}
-	if got, want := short.describe(&c.d), fmt.Sprintf("node %s lacks 2.0 GB of memory for shard 1", c.d.Node(node).Client); got != want {
+	short := plan.Shortage{Node: node, Shard: 1, Lack: plan.NewRoom(&c.d, plan.NewSizeTable(&c.d, reports), false).LackForReplica(node, 1, plan.ForRepair)}
+	if got, want := short.Describe(&c.d), fmt.Sprintf("node %s lacks 2.0 GB of memory for shard 1", c.d.Node(node).Client); got != want {
 		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
-// On a small disk, the log may take a quarter of maxdisk, which is more than a quarter of the capacity.
-func TestRoomLeavesSpaceForTheWholeLog(t *testing.T) {
-	n := &NodeSizes{Capacity: Size{Disk: 84 << 20}, Log: 25 << 20}
-	for _, h := range []headroom{forRepair, forRunning, forChoice} {
-		if got, want := (&room{largeLog: n.Log}).usable(n, h).Disk, n.Capacity.Disk-n.Log; got > want {
-			t.Errorf("with headroom %d, %d bytes are usable, want at most %d", h, got, want)
-		}
 	}
 }

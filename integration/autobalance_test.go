@@ -13,7 +13,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -116,11 +117,11 @@ func TestRemoveShrinksSixNodesToThree(t *testing.T) {
 		defer load.start()()
 	}
 	wantContains(t, mustClusterCLI(t, first, append([]string{"remove", "--dry-run"}, addrsOf(members[3:])...)...), "merge shard")
-	if r := clusterStatus(t, first); slices.ContainsFunc(r.Nodes, func(n cluster.NodeReport) bool { return n.State != cluster.NodeUp }) {
+	if r := clusterStatus(t, first); slices.ContainsFunc(r.Nodes, func(n status.NodeReport) bool { return n.State != metadata.NodeUp }) {
 		t.Fatalf("the dry run has changed the nodes to %+v", r.Nodes)
 	}
 	removeMembers(t, members[3], members[3:])
-	awaitBalanced(t, first, "three nodes have one shard", func(r *cluster.Report) bool { return len(r.Nodes) == 3 && len(r.Groups) == 2 })
+	awaitBalanced(t, first, "three nodes have one shard", func(r *status.Report) bool { return len(r.Nodes) == 3 && len(r.Groups) == 2 })
 	for _, load := range loads {
 		load.verify("on three nodes")
 	}
@@ -142,7 +143,7 @@ func (c balancedCase) connect(t *testing.T, members []*nodes.Server) (clients []
 }
 
 // awaitBalanced waits until the cluster has settled in a state that satisfies wanted.
-func awaitBalanced(t *testing.T, n *nodes.Server, what string, wanted func(*cluster.Report) bool) {
+func awaitBalanced(t *testing.T, n *nodes.Server, what string, wanted func(*status.Report) bool) {
 	t.Helper()
 	for deadline := time.Now().Add(3 * waitTimeout); ; time.Sleep(time.Second) {
 		if r := clusterStatus(t, n); r.Settled && wanted(&r) {
@@ -157,13 +158,13 @@ func awaitBalanced(t *testing.T, n *nodes.Server, what string, wanted func(*clus
 // awaitShardPerNode waits until there are count shards with different leaders, and each node that is up has three replicas.
 func awaitShardPerNode(t *testing.T, n *nodes.Server, count int) {
 	t.Helper()
-	isUneven := func(n cluster.NodeReport) bool {
-		if n.State != cluster.NodeUp {
+	isUneven := func(n status.NodeReport) bool {
+		if n.State != metadata.NodeUp {
 			return n.Replicas > 0
 		}
 		return n.Leads != 1 || n.Replicas != 3
 	}
-	awaitBalanced(t, n, fmt.Sprintf("%d nodes lead a shard each", count), func(r *cluster.Report) bool {
+	awaitBalanced(t, n, fmt.Sprintf("%d nodes lead a shard each", count), func(r *status.Report) bool {
 		return len(r.Groups)-1 == count && !slices.ContainsFunc(r.Nodes, isUneven)
 	})
 }

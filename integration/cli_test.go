@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/nodes"
 )
 
@@ -65,7 +65,7 @@ func wantClusterCLIError(t testing.TB, n *nodes.Server, want string, args ...str
 }
 
 // clusterStatus returns the cluster's status as a node reports it.
-func clusterStatus(t testing.TB, n *nodes.Server) cluster.Report {
+func clusterStatus(t testing.TB, n *nodes.Server) status.Report {
 	t.Helper()
 	r, err := nodes.CLI{Program: larderProgram}.Status(toolTimeout, n.Addr())
 	if err != nil {

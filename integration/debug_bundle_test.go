@@ -21,7 +21,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/server/config"
 )
@@ -91,7 +91,7 @@ func TestDebugBundleHasNoSecrets(t *testing.T) {
 	eventually(t, "the cluster status quotes backup-to", func() bool {
 		return strings.Contains(mustClusterCLI(t, s, "status", "--json", "--token", marker+"-admin-token"), "s3://bucket")
 	})
-	tokenFile, err := os.ReadFile(filepath.Join(s.Dir, cluster.TokenFileName))
+	tokenFile, err := os.ReadFile(filepath.Join(s.Dir, admin.TokenFileName))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,12 +130,12 @@ func TestDebugBundleHasNoSecrets(t *testing.T) {
 func TestDebugRoutesNeedAnAdministrator(t *testing.T) {
 	t.Parallel()
 	port := strconv.Itoa(nodes.LocalPort(t))
-	admin := "127.0.0.1:" + port
+	adminAddress := "127.0.0.1:" + port
 	s := startLarder(t, "--admin-port", port, "--user", "viewer", "on", ">secret", "+cluster|nodes")
 	connect(t, s).want(t, "+OK\r\n", "CONFIG", "SET", "requirepass", "secret")
 	check := func(route, user string, want int) {
 		t.Helper()
-		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+admin+route, nil)
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+adminAddress+route, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,7 +152,7 @@ func TestDebugRoutesNeedAnAdministrator(t *testing.T) {
 		}
 	}
 	eventually(t, "the admin API knows the users", func() bool {
-		_, err := (&cluster.AdminClient{Address: admin, User: "viewer", Password: "secret"}).Status(t.Context())
+		_, err := (&admin.Client{Address: adminAddress, User: "viewer", Password: "secret"}).Status(t.Context())
 		return err == nil
 	})
 	for _, route := range []string{"/debug/pprof/", "/debug/pprof/heap", "/debug/info", "/debug/latency", "/debug/config"} {
@@ -163,7 +163,7 @@ func TestDebugRoutesNeedAnAdministrator(t *testing.T) {
 
 	output := filepath.Join(t.TempDir(), "bundle.tar.gz")
 	bundle := func(args ...string) (string, error) {
-		return runTool(larderProgram, append([]string{"debug", "bundle", "--admin", admin, "--seconds", "0", "-o", output}, args...)...)
+		return runTool(larderProgram, append([]string{"debug", "bundle", "--admin", adminAddress, "--seconds", "0", "-o", output}, args...)...)
 	}
 	if out, err := bundle("--password", "wrong"); err == nil {
 		t.Errorf("a wrong password was accepted: %s", out)

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 func TestClusterAddPrintsTheSharedDirectives(t *testing.T) {
@@ -31,7 +31,7 @@ func TestMoveLeader(t *testing.T) {
 	members := startMembers(t, 3, "--cluster-enabled", "yes", "--shards", "3")
 	awaitSpreadLeaders(t, members)
 	before := clusterStatus(t, members[0])
-	target := before.Nodes[slices.IndexFunc(before.Nodes, func(n cluster.NodeReport) bool { return n.ID != before.Groups[1].Leader })]
+	target := before.Nodes[slices.IndexFunc(before.Nodes, func(n status.NodeReport) bool { return n.ID != before.Groups[1].Leader })]
 	mustClusterCLI(t, members[0], "move-leader", "--shard", "1", "--to", target.Client, "--timeout", "2m")
 	if g := clusterStatus(t, members[0]).Groups[1]; g.Leader != target.ID || !g.Pinned {
 		t.Errorf("shard 1 is led by %s, and pinned: %t; want %s and true", g.Leader, g.Pinned, target.ID)

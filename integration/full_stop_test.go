@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
@@ -79,7 +79,7 @@ func testFullStop(t *testing.T, version string, members []*nodes.Server) {
 	others[0].Kill()
 
 	startWithProgram(t, larderProgram, first, others[0])
-	awaitLevel(t, cluster.MinLevel, first, others[0])
+	awaitLevel(t, metadata.MinLevel, first, others[0])
 	awaitWrite(t, others[0], "release", "old")
 	if strings.Contains(want, "user ada ") { // until the meta group has a leader, a node has the users of its checkpoint
 		for _, m := range []*nodes.Server{first, others[0]} {
@@ -90,7 +90,7 @@ func testFullStop(t *testing.T, version string, members []*nodes.Server) {
 	awaitWrite(t, first, "release", "new")
 	want = formatListing(t, others[0])
 
-	if version != cluster.PreviousRelease {
+	if version != metadata.PreviousRelease {
 		late.Launch()
 		eventually(t, "the old node is refused", func() bool {
 			return strings.Contains(first.Output()+others[0].Output(), "upgrade the older node")
@@ -153,7 +153,7 @@ func TestRollingUpgradeNeedsAFinalizedCluster(t *testing.T) {
 	m.Launch()
 	m.AwaitOutput(t, awaitsUpgrade)
 	status, text := healthCheck(metricsPort, "readyz")
-	wantContains(t, fmt.Sprint(status, " ", text), "503", "start the other nodes", "return to "+cluster.PreviousRelease, "larder cluster finalize")
+	wantContains(t, fmt.Sprint(status, " ", text), "503", "start the other nodes", "return to "+metadata.PreviousRelease, "larder cluster finalize")
 	if status, text := healthCheck(metricsPort, "livez"); status != http.StatusOK {
 		t.Errorf("/livez returns %d %s, want 200", status, text)
 	}
@@ -167,7 +167,7 @@ func TestRollingUpgradeNeedsAFinalizedCluster(t *testing.T) {
 	startWithProgram(t, last, m)
 	awaitSettled(t, m, 3)
 	mustRun(t, last, "cluster", "finalize", "--addr", m.Addr())
-	awaitLevel(t, cluster.MinLevel, members...)
+	awaitLevel(t, metadata.MinLevel, members...)
 	restartInTurn(t, larderProgram, members[2:])
 	if got := replyText(t, m, "GET", "written"); got != "meanwhile" {
 		t.Errorf("GET returns %q after the upgrade, want meanwhile", got)
@@ -196,7 +196,7 @@ func TestRollbackAfterFullStop(t *testing.T) {
 
 	startWithProgram(t, last, members[2])
 	awaitSettled(t, first, 3)
-	awaitLevel(t, cluster.MinLevel, members...)
+	awaitLevel(t, metadata.MinLevel, members...)
 	restartInTurn(t, last, members[:2])
 	awaitSameDigests(t, members)
 	if got := replyText(t, members[2], "MGET", "written", "upgraded"); !strings.Contains(got, "by 0.8.0") || !strings.Contains(got, "yes") {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -150,7 +150,7 @@ func TestGoneMemberIsRemoved(t *testing.T) {
 	mustSet(t, members[0], "k", "v")
 	members[2].Kill()
 	mustClusterCLI(t, members[0], "replicas", "1")
-	if s := clusterStatus(t, members[0]).Nodes[2]; s.State != cluster.NodeUp || s.Answers {
+	if s := clusterStatus(t, members[0]).Nodes[2]; s.State != metadata.NodeUp || s.Answers {
 		t.Errorf("the killed node is %+v, want it up but unresponsive", s)
 	}
 	for _, n := range members[:2] {
@@ -160,7 +160,7 @@ func TestGoneMemberIsRemoved(t *testing.T) {
 	}
 	eventually(t, "the node is gone, and has no replica", func() bool {
 		r := clusterStatus(t, members[0])
-		return r.Nodes[2].State == cluster.NodeGone && r.Nodes[2].Replicas == 0 && len(r.Moves) == 0
+		return r.Nodes[2].State == metadata.NodeGone && r.Nodes[2].Replicas == 0 && len(r.Moves) == 0
 	})
 	mustClusterCLI(t, members[0], "remove", members[2].Addr()) // it still votes in the meta group
 	awaitSettled(t, members[0], 1)

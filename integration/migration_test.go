@@ -14,13 +14,14 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // noMigrations reports whether no migration is in progress.
-func noMigrations(r *cluster.Report) bool { return len(r.Migrations) == 0 }
+func noMigrations(r *status.Report) bool { return len(r.Migrations) == 0 }
 
 // staticKeys is the number of unchanging keys in the migration tests.
 const staticKeys = 4000
@@ -148,12 +149,12 @@ func (x *exactlyOnceWorkload) verify() int {
 }
 
 // migratedSlots move back and forth between shards 1 and 2.
-var migratedSlots = cluster.Range{From: 0, To: 3999}
+var migratedSlots = metadata.Range{From: 0, To: 3999}
 
 // ownerOf returns the shard that owns a slot.
-func ownerOf(r *cluster.Report, slot uint16) uint32 {
+func ownerOf(r *status.Report, slot uint16) uint32 {
 	for _, g := range r.Groups {
-		if slices.ContainsFunc(g.Slots, func(s cluster.Range) bool { return s.From <= slot && slot <= s.To }) {
+		if slices.ContainsFunc(g.Slots, func(s metadata.Range) bool { return s.From <= slot && slot <= s.To }) {
 			return g.Group
 		}
 	}
@@ -162,12 +163,12 @@ func ownerOf(r *cluster.Report, slot uint16) uint32 {
 
 // migrateThen starts a migration between shards 1 and 2, and runs a subcommand on it while it is in progress. If the migration finishes
 // first, migrateThen tries again in the opposite direction.
-func (c *shardedCluster) migrateThen(subcommand string) cluster.Migration {
+func (c *shardedCluster) migrateThen(subcommand string) metadata.Migration {
 	c.t.Helper()
 	var err error
 	for range 50 {
 		r := c.awaitStatus("no migration is in progress", noMigrations)
-		m := cluster.Migration{From: 1, To: 2}
+		m := metadata.Migration{From: 1, To: 2}
 		if ownerOf(&r, migratedSlots.From) == 2 {
 			m.From, m.To = 2, 1
 		}
@@ -180,7 +181,7 @@ func (c *shardedCluster) migrateThen(subcommand string) cluster.Migration {
 		}
 	}
 	c.t.Fatalf("every migration finished before the %s command: %v", subcommand, err)
-	return cluster.Migration{}
+	return metadata.Migration{}
 }
 
 // Slots migrate between shards. One migration is paused and resumed, and another is cancelled. go-redis clients must see no errors.
@@ -189,7 +190,7 @@ func TestMigrationUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := startSharded(t, nodes.Options{Count: 3}, 2)
 	c.mustClusterCLI("add-shards", "1")
-	c.awaitStatus("the third shard has three voters", func(r *cluster.Report) bool { return r.Settled && r.Groups[3].Voters == 3 })
+	c.awaitStatus("the third shard has three voters", func(r *status.Report) bool { return r.Settled && r.Groups[3].Voters == 3 })
 	c.fill(staticKeys)
 	c.startWriters(8)
 	workload := c.startExactlyOnceWorkload(4)
@@ -198,8 +199,8 @@ func TestMigrationUnderLoad(t *testing.T) {
 		c.awaitStatus("the migration has ended", noMigrations)
 	}
 	paused := c.migrateThen("pause")
-	r := c.awaitStatus("the migration is paused", func(r *cluster.Report) bool { return len(r.Migrations) == 1 && !r.Migrations[0].Driven })
-	if m := r.Migrations[0]; m.ID != paused.ID || !m.Paused || m.State != cluster.MigrationCopying {
+	r := c.awaitStatus("the migration is paused", func(r *status.Report) bool { return len(r.Migrations) == 1 && !r.Migrations[0].Driven })
+	if m := r.Migrations[0]; m.ID != paused.ID || !m.Paused || m.State != metadata.MigrationCopying {
 		t.Errorf("migration %d is %+v, want it paused while copying", paused.ID, m)
 	}
 	c.mustClusterCLI("resume", "--migration", fmt.Sprint(paused.ID))

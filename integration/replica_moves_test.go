@@ -6,17 +6,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // replicasOf returns the nodes that are assigned to each shard.
-func replicasOf(r *cluster.Report) map[uint32][]cluster.NodeID {
-	byShard := map[uint32][]cluster.NodeID{}
+func replicasOf(r *status.Report) map[uint32][]metadata.NodeID {
+	byShard := map[uint32][]metadata.NodeID{}
 	for _, g := range r.Groups {
 		for _, replica := range g.Replicas {
-			if replica.Wanted && g.Group != cluster.MetaGroup {
+			if replica.Wanted && g.Group != metadata.MetaGroup {
 				byShard[g.Group] = append(byShard[g.Group], replica.Node)
 			}
 		}
@@ -32,13 +33,13 @@ func TestReplicaMoveSurvivesKills(t *testing.T) {
 	c.fill(staticKeys)
 	c.startWriters(8)
 	r := c.awaitSettled()
-	var all []cluster.NodeID
+	var all []metadata.NodeID
 	for _, n := range r.Nodes {
 		all = append(all, n.ID)
 	}
 	for end := time.Now().Add(15 * time.Second); time.Now().Before(end); {
 		held := replicasOf(&r)[1]
-		spare := slices.DeleteFunc(slices.Clone(all), func(id cluster.NodeID) bool { return slices.Contains(held, id) })[0]
+		spare := slices.DeleteFunc(slices.Clone(all), func(id metadata.NodeID) bool { return slices.Contains(held, id) })[0]
 		from := held[c.rng.IntN(len(held))]
 		c.mustClusterCLI("move-shard", "--shard", "1", "--from", string(from), "--to", string(spare))
 		time.Sleep(time.Duration(c.rng.IntN(300)) * time.Millisecond) // reaches a random step of the move
@@ -67,8 +68,8 @@ func TestFourthNodeReceivesReplicas(t *testing.T) {
 	r := c.awaitSettled()
 	before := replicasOf(&r)
 	c.Join(t)
-	c.awaitStatus("the fourth node has joined", func(r *cluster.Report) bool { return len(r.Nodes) == 4 })
-	r = c.awaitStatus("the replicas have moved", func(r *cluster.Report) bool { return r.Settled && r.Nodes[3].Replicas > 0 })
+	c.awaitStatus("the fourth node has joined", func(r *status.Report) bool { return len(r.Nodes) == 4 })
+	r = c.awaitStatus("the replicas have moved", func(r *status.Report) bool { return r.Settled && r.Nodes[3].Replicas > 0 })
 	moved := 0
 	for shard, now := range replicasOf(&r) {
 		removed, added := 0, 0

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
@@ -83,7 +83,7 @@ func testRollback(t *testing.T, count int) {
 		}
 		if program == larderProgram {
 			awaitUpgraded(t, first, count)
-			awaitLevel(t, cluster.MinLevel, members...)
+			awaitLevel(t, metadata.MinLevel, members...)
 			wantContains(t, mustClusterCLI(t, first, "status"), "The upgrade is not finalized", "It will be finalized in 2")
 		}
 		if phase == 0 {

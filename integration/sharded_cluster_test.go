@@ -14,7 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/nodes"
 )
 
@@ -76,7 +76,7 @@ func (c *shardedCluster) mustClusterCLI(args ...string) string {
 	return out
 }
 
-func (c *shardedCluster) status() (r cluster.Report) {
+func (c *shardedCluster) status() (r status.Report) {
 	c.t.Helper()
 	if err := json.Unmarshal([]byte(c.mustClusterCLI("status", "--json")), &r); err != nil {
 		c.t.Fatal(err)
@@ -85,7 +85,7 @@ func (c *shardedCluster) status() (r cluster.Report) {
 }
 
 // awaitStatus waits until the cluster's status satisfies wanted.
-func (c *shardedCluster) awaitStatus(what string, wanted func(*cluster.Report) bool) cluster.Report {
+func (c *shardedCluster) awaitStatus(what string, wanted func(*status.Report) bool) status.Report {
 	c.t.Helper()
 	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
 		r := c.status()
@@ -98,9 +98,9 @@ func (c *shardedCluster) awaitStatus(what string, wanted func(*cluster.Report) b
 	}
 }
 
-func (c *shardedCluster) awaitSettled() cluster.Report {
+func (c *shardedCluster) awaitSettled() status.Report {
 	c.t.Helper()
-	return c.awaitStatus("the cluster has settled", func(r *cluster.Report) bool { return r.Settled })
+	return c.awaitStatus("the cluster has settled", func(r *status.Report) bool { return r.Settled })
 }
 
 // writerState tracks one writer's data: a counter, and a set of all values that the counter has had.

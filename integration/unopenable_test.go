@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -55,7 +55,7 @@ func TestReplicaThatCannotBeOpened(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitSettled(t, members[0], 3)
-	isComplete := func(g cluster.GroupReport) bool { return g.Group == 3 && len(g.Replicas) == 3 }
+	isComplete := func(g status.GroupReport) bool { return g.Group == 3 && len(g.Replicas) == 3 }
 	if !slices.ContainsFunc(clusterStatus(t, members[0]).Groups, isComplete) {
 		t.Errorf("the groups are %+v, want shard 3 with three replicas", clusterStatus(t, members[0]).Groups)
 	}
@@ -78,7 +78,7 @@ func TestReplicaThatCannotBeOpened(t *testing.T) {
 	stuck.AwaitOutput(t, "the replica is repaired")
 	hasAllVoters := func() bool {
 		r := clusterStatus(t, members[0])
-		return r.Settled && len(r.Nodes) == 3 && !slices.ContainsFunc(r.Groups, func(g cluster.GroupReport) bool { return g.Voters < 3 })
+		return r.Settled && len(r.Nodes) == 3 && !slices.ContainsFunc(r.Groups, func(g status.GroupReport) bool { return g.Voters < 3 })
 	}
 	eventually(t, "all shards have three voters", hasAllVoters)
 	awaitWrites(stuck)

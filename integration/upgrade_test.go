@@ -17,7 +17,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/datadir"
@@ -248,8 +249,8 @@ func TestRollingUpgradeCopiesReplicas(t *testing.T) {
 func awaitUpgraded(t *testing.T, via *nodes.Server, upgraded int) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%d nodes report release %s", upgraded, node.Version), func() bool {
-		return upgraded == len(slices.DeleteFunc(clusterStatus(t, via).Nodes, func(n cluster.NodeReport) bool {
-			return n.Release != node.Version || n.FeatureLevel < cluster.MinLevel
+		return upgraded == len(slices.DeleteFunc(clusterStatus(t, via).Nodes, func(n status.NodeReport) bool {
+			return n.Release != node.Version || n.FeatureLevel < metadata.MinLevel
 		}))
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/sys/fsutil"
 	"github.com/larder-db/larder/internal/test/long"
@@ -98,7 +98,7 @@ func wantRefusedCopy(t *testing.T, s *nodes.Server, reason string) []string {
 func awaitGeneration(t *testing.T, s *nodes.Server, generation int64) {
 	t.Helper()
 	eventually(t, "the restart is counted", func() bool {
-		return slices.ContainsFunc(clusterStatus(t, s).Nodes, func(n cluster.NodeReport) bool { return n.Generation == generation })
+		return slices.ContainsFunc(clusterStatus(t, s).Nodes, func(n status.NodeReport) bool { return n.Generation == generation })
 	})
 }
 

@@ -145,7 +145,7 @@ race-packages)
   record_results
   require_race_detector
   use_quick_settings
-  unraced='server(/certs|/config|/recovery)?|aof|cluster|backup|lardertest|snapshot|engine(/.*)?|search/(vector|replica)|benchmarks|cmd/.*|internal/test/.*'
+  unraced='server(/certs|/config|/recovery)?|aof|cluster(/.*)?|backup|lardertest|snapshot|engine(/.*)?|search/(vector|replica)|benchmarks|cmd/.*|internal/test/.*'
   raced=$(concurrent_packages | grep -vxE "$module/($unraced)")
   go_test "${race_lockorder[@]}" -p 4 -timeout 20m $raced
   ;;

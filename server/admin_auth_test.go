@@ -9,7 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // TestAdminAPIChecksUserPermissions checks that the admin API authorizes status, metadata and changes by ACL permissions, both for
@@ -47,7 +48,7 @@ func TestAdminAPIChecksUserPermissions(t *testing.T) {
 		api.wants(x.change, "", "POST", "/v1/rebalance", "", basic...)
 		api.wants(http.StatusForbidden, "browsers", "GET", "/v1/status", "", basic[:4]...)
 	}
-	tool := &cluster.AdminClient{Address: fmt.Sprint("127.0.0.1:", b.port), User: "viewer", Password: "pw", HTTP: api.http}
+	tool := &admin.Client{Address: fmt.Sprint("127.0.0.1:", b.port), User: "viewer", Password: "pw", HTTP: api.http}
 	if r, err := tool.Status(t.Context()); err != nil || len(r.Nodes) != 1 {
 		t.Errorf("as a user: %+v %v", r, err)
 	}
@@ -71,21 +72,21 @@ func TestAdminCallsWithoutCredentials(t *testing.T) {
 	b.wants(http.StatusUnauthorized, "the default user has a password", "POST", "/v1/rebalance", "", anonymous...)
 	b.wants(http.StatusUnauthorized, "the default user has a password", "GET", "/v1/status", "", append(anonymous, "Authorization", "Bearer x")...)
 
-	file := filepath.Join(ts.host.Config.Load().Dir, cluster.TokenFileName)
+	file := filepath.Join(ts.host.Config.Load().Dir, admin.TokenFileName)
 	if about, err := os.Stat(file); err != nil || about.Mode() != 0o600 {
 		t.Fatalf("the token's file: %v %v", about, err)
 	}
 	address := fmt.Sprint("127.0.0.1:", b.port)
-	own := &cluster.AdminClient{Address: address, HTTP: b.http}
+	own := &admin.Client{Address: address, HTTP: b.http}
 	for range 2 {
 		if d, err := own.Metadata(t.Context()); err != nil || len(d.Nodes) != 1 {
 			t.Errorf("with the token's file: %+v %v", d, err)
 		}
 	}
-	if err := own.Call(t.Context(), http.MethodPost, "/v1/shards", cluster.AddShards{Count: -1}, nil); err == nil || strings.Contains(err.Error(), "password") {
+	if err := own.Call(t.Context(), http.MethodPost, "/v1/shards", metadata.AddShards{Count: -1}, nil); err == nil || strings.Contains(err.Error(), "password") {
 		t.Errorf("a call with a body: %v", err)
 	}
-	withPassword := &cluster.AdminClient{Address: address, HTTP: b.http, Password: "secret"}
+	withPassword := &admin.Client{Address: address, HTTP: b.http, Password: "secret"}
 	if _, err := withPassword.Status(t.Context()); err != nil {
 		t.Errorf("with the password of default: %v", err)
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/internal/test/servertest"
 )
 
@@ -25,15 +25,15 @@ func TestAdminAPIAndConsoleOverTLS(t *testing.T) {
 	}
 	certified, token := httpClient(s.certificate([]string{"default"})), s.token("web", time.Hour)
 	for name, c := range map[string]struct {
-		client *cluster.AdminClient
+		client *admin.Client
 		want   string
 	}{
-		"admin-token":           {&cluster.AdminClient{HTTP: certified, Token: "operator"}, ""},
-		"password":              {&cluster.AdminClient{HTTP: certified, Password: "secret"}, ""},
-		"only a certificate":    {&cluster.AdminClient{HTTP: certified}, "admin-token is required"},
-		"JWT as a bearer token": {&cluster.AdminClient{HTTP: certified, Token: token}, "admin-token is required"},
-		"JWT as a password":     {&cluster.AdminClient{HTTP: certified, User: "jwt:web", Password: token}, "WRONGPASS"},
-		"no certificate":        {&cluster.AdminClient{HTTP: httpClient(s.ca.Trust(t)), Token: "operator"}, "call the admin API"},
+		"admin-token":           {&admin.Client{HTTP: certified, Token: "operator"}, ""},
+		"password":              {&admin.Client{HTTP: certified, Password: "secret"}, ""},
+		"only a certificate":    {&admin.Client{HTTP: certified}, "admin-token is required"},
+		"JWT as a bearer token": {&admin.Client{HTTP: certified, Token: token}, "admin-token is required"},
+		"JWT as a password":     {&admin.Client{HTTP: certified, User: "jwt:web", Password: token}, "WRONGPASS"},
+		"no certificate":        {&admin.Client{HTTP: httpClient(s.ca.Trust(t)), Token: "operator"}, "call the admin API"},
 	} {
 		c.client.Address, c.client.Secure = address, true
 		if _, err := c.client.Status(t.Context()); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {

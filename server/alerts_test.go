@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/observe/metrics"
@@ -145,7 +145,7 @@ func provokeAlerts(t *testing.T) []alertCase {
 	stuck := scrapeUntil(t, feeding, `larder_feed_full{.*,feed="f"} 1`, `larder_feed_lag_records{.*} 1`)
 
 	three := startThree(t)
-	if _, err := three[0].host.Node.Member.Meta.Load().Do(t.Context(), cluster.SetReadReplicas{Replicas: 1}); err != nil { // no node is available for the read replica
+	if _, err := three[0].host.Node.Member.Meta.Load().Do(t.Context(), metadata.SetReadReplicas{Replicas: 1}); err != nil { // no node is available for the read replica
 		t.Fatal(err)
 	}
 	unread := scrapeUntil(t, three[0], `larder_shard_read_replicas_wanted{.*,shard="1"} 1`, `larder_shard_read_replicas{.*,shard="1"} 0`)

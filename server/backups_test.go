@@ -12,7 +12,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/test/servertest"
 )
 
@@ -34,8 +36,8 @@ func TestBackupTo(t *testing.T) {
 	}
 	waitFor("the first backup", func() bool { return info()["backup_last_ok_age"] != "-1" && info()["backup_in_progress"] == "0" })
 	c.Must("SET key value", "+OK\r\n")
-	api := &cluster.AdminClient{Address: fmt.Sprintf("127.0.0.1:%d", port)}
-	var begun cluster.BackupBegun
+	api := &admin.Client{Address: fmt.Sprintf("127.0.0.1:%d", port)}
+	var begun control.BackupBegun
 	if err := api.Call(context.Background(), "POST", "/v1/backups", nil, &begun); err != nil {
 		t.Fatal(err)
 	}
@@ -43,20 +45,20 @@ func TestBackupTo(t *testing.T) {
 		r, err := api.BackupStatus(context.Background())
 		return err == nil && r.Backups.Last == begun.Name
 	})
-	var list []cluster.BackupReport
+	var list []status.BackupReport
 	call := func(method, path string, out any) error {
 		return api.Call(context.Background(), method, path, nil, out)
 	}
 	if err := call("GET", "/v1/backups", &list); err != nil || len(list) != 2 || list[1].Name != begun.Name || list[1].State != "whole" || list[1].Keys != 1 {
 		t.Fatalf("%+v, %v", list, err)
 	}
-	if err := call("DELETE", cluster.BackupPath(list[0].Name), nil); err != nil {
+	if err := call("DELETE", admin.BackupPath(list[0].Name), nil); err != nil {
 		t.Error(err)
 	}
-	if err := call("GET", cluster.BackupPath(list[0].Name), nil); err == nil || !strings.Contains(err.Error(), "no such backup") {
+	if err := call("GET", admin.BackupPath(list[0].Name), nil); err == nil || !strings.Contains(err.Error(), "no such backup") {
 		t.Errorf("the deleted backup: got %v, want \"no such backup\"", err)
 	}
-	if err := call("GET", cluster.BackupPath(begun.Name), nil); err != nil {
+	if err := call("GET", admin.BackupPath(begun.Name), nil); err != nil {
 		t.Error(err)
 	}
 	c.Must("CONFIG SET backup-to "+location+"/larder.json", "+OK\r\n")
@@ -71,7 +73,7 @@ func TestBackupReleasesTheLog(t *testing.T) {
 	port := servertest.FreePort(t)
 	s := start(t, fmt.Sprintf("admin-port %d", port), "admin-trust-loopback yes", "enable-protected-configs yes")
 	c, sh := s.dial(), s.host.Node.Sole()
-	api := &cluster.AdminClient{Address: fmt.Sprintf("127.0.0.1:%d", port)}
+	api := &admin.Client{Address: fmt.Sprintf("127.0.0.1:%d", port)}
 	retainsLog := func() bool {
 		c.Must("SET key value", "+OK\r\n")
 		c.Must("SAVE", "+OK\r\n")

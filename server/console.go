@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/access/accounts"
 	"github.com/larder-db/larder/server/internal/access/acl"
@@ -59,27 +59,27 @@ func (srv *Server) closeConsole() {
 // permissions of the default user, provided that it needs no password and no proxy has forwarded them. With admin-trust-loopback, the
 // check allows every call.
 func (srv *Server) installDefaultUserCheck() {
-	authorize := func(r *http.Request, changes bool) *cluster.Refusal {
+	authorize := func(r *http.Request, changes bool) *admin.Refusal {
 		v := srv.host.Config.Load()
 		if v.Cluster.AdminTrustLoopback {
-			return nil // cluster.Access has already rejected remote hosts and browsers
+			return nil // admin.Access has already rejected remote hosts and browsers
 		}
-		if cluster.IsProxied(r) {
-			return &cluster.Refusal{Status: http.StatusUnauthorized, Why: "a request through a proxy needs credentials: set an admin-token, " +
+		if admin.IsProxied(r) {
+			return &admin.Refusal{Status: http.StatusUnauthorized, Why: "a request through a proxy needs credentials: set an admin-token, " +
 				"or authenticate as an ACL user with a password. If the proxy authenticates all callers, set admin-trust-loopback yes"}
 		}
 		u := srv.host.NewLogin().User()
 		if u == nil {
-			return &cluster.Refusal{Status: http.StatusUnauthorized, Why: "the default user has a password: authenticate as an ACL user (LARDER_ADMIN_USER and " +
+			return &admin.Refusal{Status: http.StatusUnauthorized, Why: "the default user has a password: authenticate as an ACL user (LARDER_ADMIN_USER and " +
 				"LARDER_ADMIN_PASSWORD for larder's commands), or run larder as root or the server's own user. " +
 				"To allow all local requests without credentials, set admin-trust-loopback yes"}
 		}
 		if !v.AdmitsLocalUsers() {
-			return &cluster.Refusal{Status: http.StatusUnauthorized, Why: "no client port is open to all local users, so the admin API needs credentials too: " +
+			return &admin.Refusal{Status: http.StatusUnauthorized, Why: "no client port is open to all local users, so the admin API needs credentials too: " +
 				"run larder as root or the server's own user, or authenticate as an ACL user with a password"}
 		}
 		if why := srv.host.ForbidsAdmin(u, changes); why != "" {
-			return &cluster.Refusal{Status: http.StatusForbidden, Why: why}
+			return &admin.Refusal{Status: http.StatusForbidden, Why: why}
 		}
 		return nil
 	}

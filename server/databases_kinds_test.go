@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 )
@@ -161,7 +161,7 @@ func TestShardSettingsReplaceOlderMetadata(t *testing.T) {
 	old := meta.View().Metadata
 	c.Must("DB.CONFIG 0 MAXBYTES 0", "+OK\r\n")
 	writeKilobytes(t, c, 0, 200)
-	if _, err := meta.Update(t.Context(), func(d cluster.Document) (cluster.Document, error) {
+	if _, err := meta.Update(t.Context(), func(d metadata.Cluster) (metadata.Cluster, error) {
 		d.Databases, d.DatabaseRevisions = old.Databases, old.DatabaseRevisions
 		return d, nil
 	}); err != nil {

@@ -10,7 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/embedded"
 	"github.com/larder-db/larder/server/node"
@@ -55,9 +56,9 @@ func (srv embeddedServer) Place(ctx context.Context, p embedded.Placement) (shar
 		return 0, 0, errors.New("there is no such database or shard")
 	}
 	databases, now := keyspace.DatabasesOf(p.DB), time.Now().UnixMilli()
-	var op cluster.Op = &cluster.MoveDatabases{Databases: databases, To: uint32(p.Shard), Now: now}
+	var op metadata.Op = &metadata.MoveDatabases{Databases: databases, To: uint32(p.Shard), Now: now}
 	if p.Spread {
-		op = &cluster.SpreadDatabases{Databases: databases, Shards: p.Shards, Now: now, SplitTransactions: p.SplitTransactions}
+		op = &metadata.SpreadDatabases{Databases: databases, Shards: p.Shards, Now: now, SplitTransactions: p.SplitTransactions}
 	}
 	v, err := srv.host.Node.Member.Meta.Load().Do(ctx, op)
 	if err != nil {
@@ -83,12 +84,12 @@ func (srv embeddedServer) IsBalanced() bool {
 	if !srv.host.Config.Load().Cluster.LeaderBalancing {
 		return true
 	}
-	var planner cluster.Planner
+	var planner plan.Planner
 	planner.EnsureDefaults()
 	planned, err := planner.Plan(*n.Routing.Load().View.Metadata, nil, time.Now().UnixMilli())
-	return err == nil && !slices.ContainsFunc(planned.Shards, func(s cluster.Shard) bool {
+	return err == nil && !slices.ContainsFunc(planned.Shards, func(s metadata.Shard) bool {
 		sh, preferred := n.Shard(s.ID), s.Replicas[0]
-		return s.Leader != preferred || preferred == cluster.NodeID(n.Member.ID.Node) && (sh == nil || !sh.Group.CanRead())
+		return s.Leader != preferred || preferred == metadata.NodeID(n.Member.ID.Node) && (sh == nil || !sh.Group.CanRead())
 	})
 }
 
@@ -98,7 +99,7 @@ func (srv embeddedServer) CheckFormed(nodes int) error {
 	if view == nil || len(view.Metadata.Nodes) < nodes || len(view.Metadata.Moves)+len(view.Metadata.Migrations) > 0 || view.Metadata.Reshard != nil {
 		return fmt.Errorf("the node has not seen all %d nodes take their places", nodes)
 	}
-	d, self := view.Metadata, cluster.NodeID(n.Member.ID.Node)
+	d, self := view.Metadata, metadata.NodeID(n.Member.ID.Node)
 	if nodes >= 3 && len(d.Voters) < 3 {
 		return fmt.Errorf("the cluster metadata has %d voters", len(d.Voters))
 	}
@@ -119,11 +120,11 @@ func (srv embeddedServer) CheckFormed(nodes int) error {
 }
 
 // hasMembers reports whether a replica knows a leader, and all the members that the metadata assigns to its group.
-func hasMembers(sh *node.Shard, d *cluster.Document) bool {
+func hasMembers(sh *node.Shard, d *metadata.Cluster) bool {
 	voters, learners := d.Desired(sh.ID)
 	servers, _ := sh.Group.Configuration()
 	_, leader := sh.Group.Leader()
 	return leader != "" && len(servers) == len(voters)+len(learners) && !slices.ContainsFunc(servers, func(s raft.Server) bool {
-		return (s.Suffrage == raft.Voter) != slices.Contains(voters, cluster.NodeID(s.ID))
+		return (s.Suffrage == raft.Voter) != slices.Contains(voters, metadata.NodeID(s.ID))
 	})
 }

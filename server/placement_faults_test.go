@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/node"
@@ -49,7 +49,7 @@ func TestSplitWriteKeepsItsOrderWhenTheRoutingChanges(t *testing.T) {
 // spread if a cluster with several shards has left cluster mode.
 func TestScriptsSeeNoPartOfASpreadDatabase(t *testing.T) {
 	t.Parallel()
-	for name, op := range map[string]cluster.Op{"spread": spreadOf(0, 2, false), "resharded": cluster.StartReshard{Shards: 2}} {
+	for name, op := range map[string]metadata.Op{"spread": spreadOf(0, 2, false), "resharded": metadata.StartReshard{Shards: 2}} {
 		ts := start(t)
 		changePlacement(t, []*testServer{ts}, op)
 		c := ts.dial()
@@ -81,7 +81,7 @@ func TestRefusedLibraryReachesNoEmptyShard(t *testing.T) {
 	}
 	wantContains(t, load("old", 1), "old")
 	wantContains(t, load("deleted", 1), "deleted")
-	changePlacement(t, list, cluster.AddShards{Count: 1})
+	changePlacement(t, list, metadata.AddShards{Count: 1})
 	servertest.Eventually(t, "the new shard is bootstrapped", func() bool {
 		s := ts.host.Node.Routing.Load().View.Shard(2)
 		return s != nil && s.Born
@@ -205,7 +205,7 @@ func TestTroubleOfOneShardDisturbsNoOtherClients(t *testing.T) {
 func preferLeader(t *testing.T, list []*testServer, ts *testServer, shard uint32) {
 	self := ts.host.Node.Member.ID.Node
 	servertest.Eventually(t, "the shard has three voters", func() bool { sh := ts.host.Node.Shard(shard); return sh != nil && voters(sh) == 3 })
-	changePlacement(t, list, cluster.PreferLeader{Shard: shard, Node: cluster.NodeID(self)})
+	changePlacement(t, list, metadata.PreferLeader{Shard: shard, Node: metadata.NodeID(self)})
 	servertest.Eventually(t, "the preferred node leads", func() bool {
 		return ts.host.Node.Shard(shard).Group.CanRead() &&
 			!slices.ContainsFunc(list, func(x *testServer) bool { return x.host.Node.Routing.Load().OwnerByID(shard).LeaderID() != self })

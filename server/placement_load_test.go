@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 )
@@ -195,7 +195,7 @@ func TestClientsFollowTheirDatabases(t *testing.T) {
 		for _, ts := range list {
 			for _, sh := range ts.host.Node.Local() {
 				if s := d.Shard(sh.ID); s != nil && sh.Leads() {
-					to := s.Replicas[(slices.Index(s.Replicas, cluster.NodeID(ts.host.Node.Member.ID.Node))+1)%len(s.Replicas)]
+					to := s.Replicas[(slices.Index(s.Replicas, metadata.NodeID(ts.host.Node.Member.ID.Node))+1)%len(s.Replicas)]
 					_ = ts.host.Node.Member.Transfer(t.Context(), sh.ID, string(to)) // the planner may be changing the shard
 				}
 			}
@@ -204,15 +204,15 @@ func TestClientsFollowTheirDatabases(t *testing.T) {
 	shardOf := func(db int) uint32 {
 		return slices.Min(slices.Collect(maps.Keys(list[0].host.Node.Routing.Load().View.Metadata.PlacementOf(db).Slots)))
 	}
-	for i, next := range []func() cluster.Op{
-		func() cluster.Op { return moveOf(1, 0) },
-		func() cluster.Op { return moveOf(2, shardOf(1)) },
-		func() cluster.Op { return spreadOf(2, 3, true) },
-		func() cluster.Op { return spreadOf(3, 3, false) },
+	for i, next := range []func() metadata.Op{
+		func() metadata.Op { return moveOf(1, 0) },
+		func() metadata.Op { return moveOf(2, shardOf(1)) },
+		func() metadata.Op { return spreadOf(2, 3, true) },
+		func() metadata.Op { return spreadOf(3, 3, false) },
 		nil,
-		func() cluster.Op { return moveOf(3, shardOf(0)) },
-		func() cluster.Op { return moveOf(2, shardOf(0)) },
-		func() cluster.Op { return moveOf(1, shardOf(0)) },
+		func() metadata.Op { return moveOf(3, shardOf(0)) },
+		func() metadata.Op { return moveOf(2, shardOf(0)) },
+		func() metadata.Op { return moveOf(1, shardOf(0)) },
 	} {
 		if awaitProgress(); t.Failed() {
 			t.Fatalf("before step %d", i)

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
@@ -26,7 +26,7 @@ func TestDefinitionsKeepTheirMeaningAfterAMove(t *testing.T) {
 	split := func(script string) []string {
 		return strings.FieldsFunc(script, func(r rune) bool { return r == ';' || r == '\n' })
 	}
-	run := func(op cluster.Op) (replies []string) {
+	run := func(op metadata.Op) (replies []string) {
 		ts := start(t)
 		c := ts.dial()
 		for _, line := range split(before) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/redistest"
@@ -16,7 +16,7 @@ import (
 )
 
 // changePlacement starts a move or a spread through the first node, and waits until all nodes know that it has ended.
-func changePlacement(t *testing.T, list []*testServer, op cluster.Op) {
+func changePlacement(t *testing.T, list []*testServer, op metadata.Op) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), servertest.Timeout)
 	defer cancel()
@@ -24,7 +24,7 @@ func changePlacement(t *testing.T, list []*testServer, op cluster.Op) {
 	if _, err := meta.Do(ctx, op); err != nil {
 		t.Fatal(err)
 	}
-	hasEnded := func(v *cluster.View) bool { return v.Metadata.Reshard == nil && len(v.Metadata.Migrations) == 0 }
+	hasEnded := func(v *metadata.View) bool { return v.Metadata.Reshard == nil && len(v.Metadata.Migrations) == 0 }
 	last, err := meta.Wait(ctx, hasEnded)
 	if err != nil {
 		t.Fatalf("%+v has not ended: %v", op, err)
@@ -38,12 +38,12 @@ func changePlacement(t *testing.T, list []*testServer, op cluster.Op) {
 }
 
 // moveOf returns the Op that moves a database to a shard, or to a new one for 0.
-func moveOf(db int, to uint32) cluster.Op {
-	return cluster.MoveDatabases{Databases: keyspace.DatabasesOf(db), To: to, Now: time.Now().UnixMilli()}
+func moveOf(db int, to uint32) metadata.Op {
+	return metadata.MoveDatabases{Databases: keyspace.DatabasesOf(db), To: to, Now: time.Now().UnixMilli()}
 }
 
-func spreadOf(db, shards int, splitTransactions bool) cluster.Op {
-	return cluster.SpreadDatabases{Databases: keyspace.DatabasesOf(db), Shards: shards, Now: time.Now().UnixMilli(), SplitTransactions: splitTransactions}
+func spreadOf(db, shards int, splitTransactions bool) metadata.Op {
+	return metadata.SpreadDatabases{Databases: keyspace.DatabasesOf(db), Shards: shards, Now: time.Now().UnixMilli(), SplitTransactions: splitTransactions}
 }
 
 // flatReply returns the values and error texts of a reply, separated by spaces.
@@ -66,7 +66,7 @@ func TestCommandsOnSeveralShards(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	list := []*testServer{ts}
-	for _, op := range []cluster.Op{moveOf(1, 0), spreadOf(3, 2, false), spreadOf(4, 2, true)} {
+	for _, op := range []metadata.Op{moveOf(1, 0), spreadOf(3, 2, false), spreadOf(4, 2, true)} {
 		changePlacement(t, list, op)
 	}
 	rt := ts.host.Node.Routing.Load()
@@ -174,7 +174,7 @@ func TestCommandsWaitForLateMetadata(t *testing.T) {
 	c := ts.dial()
 	c.Must("SELECT 1", "+OK\r\n")
 	id := flatReply(c.Do("CLIENT", "ID"))
-	for _, op := range []cluster.Op{moveOf(1, 0), spreadOf(1, 2, false)} {
+	for _, op := range []metadata.Op{moveOf(1, 0), spreadOf(1, 2, false)} {
 		c.Must("FLUSHDB", "+OK\r\n")
 		c.Must("MSET a 1 b 1", "+OK\r\n")
 		outdated := *n.Routing.Load()

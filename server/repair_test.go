@@ -17,7 +17,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/damage"
 	"github.com/larder-db/larder/internal/test/long"
@@ -128,7 +128,7 @@ func awaitMetaCheckpoint(t *testing.T, ts *testServer) {
 	servertest.Eventually(t, "the cluster metadata has a checkpoint", func() bool {
 		return slices.ContainsFunc(ts.host.Node.All(), func(sh *node.Shard) bool {
 			index, _, _, _, _ := sh.Engine.Durable()
-			return sh.ID == cluster.MetaGroup && index >= sh.Engine.AppliedIndex()
+			return sh.ID == metadata.MetaGroup && index >= sh.Engine.AppliedIndex()
 		})
 	})
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/node"
@@ -16,18 +16,18 @@ import (
 
 // oldDocument returns a modified copy of the cluster metadata, like an old version that a node sees while it replays the
 // meta group's log.
-func oldDocument(t *testing.T, m *node.Member, change func(*cluster.Document)) *cluster.View {
+func oldDocument(t *testing.T, m *node.Member, change func(*metadata.Cluster)) *metadata.View {
 	t.Helper()
 	text, err := json.Marshal(m.View().Metadata)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var d cluster.Document
+	var d metadata.Cluster
 	if err := json.Unmarshal(text, &d); err != nil {
 		t.Fatal(err)
 	}
 	change(&d)
-	return cluster.NewView(&d)
+	return metadata.NewView(&d)
 }
 
 // TestOutdatedMetadataIsNotActedOn checks that a restarted node neither removes a replica nor bootstraps a Raft group because of an
@@ -38,13 +38,13 @@ func TestOutdatedMetadataIsNotActedOn(t *testing.T) {
 	c := ts.dial()
 	c.Must("SET a 1", "+OK\r\n")
 	m := ts.host.Node.Member
-	stranger := cluster.NodeID("00000000000000000000000000000000000000ff")
-	m.CloseGone(context.Background(), oldDocument(t, m, func(d *cluster.Document) {
-		d.Nodes = append(d.Nodes, cluster.Node{ID: stranger, State: cluster.NodeUp})
-		d.Shards[0].Replicas = []cluster.NodeID{stranger}
+	stranger := metadata.NodeID("00000000000000000000000000000000000000ff")
+	m.CloseGone(context.Background(), oldDocument(t, m, func(d *metadata.Cluster) {
+		d.Nodes = append(d.Nodes, metadata.Node{ID: stranger, State: metadata.NodeUp})
+		d.Shards[0].Replicas = []metadata.NodeID{stranger}
 	}))
 	c.Must("GET a", "$1\r\n1\r\n")
-	if err := m.OpenAll(context.Background(), oldDocument(t, m, func(d *cluster.Document) {
+	if err := m.OpenAll(context.Background(), oldDocument(t, m, func(d *metadata.Cluster) {
 		unborn := d.Shards[0]
 		unborn.ID, unborn.Born, unborn.Slots = 2, false, nil
 		d.Shards = append(d.Shards, unborn)
@@ -64,14 +64,14 @@ func TestOutdatedMetadataOpensExistingShard(t *testing.T) {
 	c := ts.dial()
 	c.Must("SET a 1", "+OK\r\n")
 	m := ts.host.Node.Member
-	born := func(v *cluster.View) bool { return v.Shard(1).Born }
+	born := func(v *metadata.View) bool { return v.Shard(1).Born }
 	if _, err := m.Meta.Load().Wait(background.Shortly(t.Context(), servertest.Timeout), born); err != nil {
 		t.Fatal(err)
 	}
 	m.Stop()
 	m.Following.Wait() // the background loop would open the shard too
 	m.Founding.Clear() // and may not have cleared the record of the first bootstrap yet
-	old := oldDocument(t, m, func(d *cluster.Document) { d.Shards[0].Born = false })
+	old := oldDocument(t, m, func(d *metadata.Cluster) { d.Shards[0].Born = false })
 	if err := ts.host.Node.CloseShard(t.Context(), ts.host.Node.Shard(1)); err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func TestRoutingDoesNotWaitForReplicas(t *testing.T) {
 	}
 	defer func() { _ = os.RemoveAll(m.FolderOf(7)) }()
 	for i := range 3 {
-		v, err := m.Meta.Load().Do(t.Context(), cluster.AddShards{Count: 1})
+		v, err := m.Meta.Load().Do(t.Context(), metadata.AddShards{Count: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -116,12 +116,12 @@ func TestReplicasDirectiveIsCapped(t *testing.T) {
 	t.Parallel()
 	for _, directive := range []string{"replicas 7", "replicas 9"} {
 		ts := start(t, directive)
-		if n := ts.host.Node.Member.View().Metadata.ReplicationFactor; n != cluster.MaxReplicas {
-			t.Errorf("%s: the replication factor is %d, want %d", directive, n, cluster.MaxReplicas)
+		if n := ts.host.Node.Member.View().Metadata.ReplicationFactor; n != metadata.MaxReplicas {
+			t.Errorf("%s: the replication factor is %d, want %d", directive, n, metadata.MaxReplicas)
 		}
 	}
 	_, err := tryStart(t, "replicas 10")
-	if want := fmt.Sprintf("between 1 and %d inclusive", cluster.MaxReplicas); err == nil || !strings.Contains(err.Error(), want) {
+	if want := fmt.Sprintf("between 1 and %d inclusive", metadata.MaxReplicas); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("ten replicas: %v, want %q", err, want)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -21,7 +21,7 @@ import (
 )
 
 // scrub runs a scrub on all nodes, and returns the status of each.
-func scrub(t *testing.T, nodes ...*testServer) (list []cluster.ScrubStatus) {
+func scrub(t *testing.T, nodes ...*testServer) (list []status.ScrubStatus) {
 	t.Helper()
 	for _, ts := range nodes {
 		ts.host.Node.StartScrub()

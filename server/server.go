@@ -44,7 +44,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/embedded"
 	"github.com/larder-db/larder/internal/httpserver"
 	"github.com/larder-db/larder/raftfsm/peer"
@@ -491,12 +491,12 @@ const ExitCopy = 78
 
 // fatal logs err and exits. It is called when the node was removed, or its state or log can no longer be trusted.
 func (srv *Server) fatal(err error) {
-	if errors.Is(err, cluster.ErrRemoved) {
+	if errors.Is(err, metadata.ErrRemoved) {
 		srv.host.Log.Error("exiting: the node was removed from its cluster, and cannot restart with this data directory unless cluster-rejoin is set", "error", err)
 		srv.exit(ExitRemoved)
 		return
 	}
-	if errors.Is(err, cluster.ErrAlreadyRunning) {
+	if errors.Is(err, metadata.ErrAlreadyRunning) {
 		srv.host.Log.Error("exiting: another process has taken this node's identity", "error", err)
 		srv.exit(ExitCopy)
 		return

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/node"
@@ -113,7 +113,7 @@ func TestOldClusterMetadataIsFreed(t *testing.T) {
 		}
 	}
 	for _, sh := range ts.host.Node.All() {
-		if sh.ID == cluster.MetaGroup {
+		if sh.ID == metadata.MetaGroup {
 			servertest.Eventually(t, "the old versions are freed", func() bool { return sh.Engine.Keys().Stats().Resident < 12<<20 })
 			return
 		}

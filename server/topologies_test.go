@@ -10,7 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
@@ -23,17 +24,17 @@ type topology struct {
 	name        string
 	clusterMode bool // one node with three shards
 	three       bool // three nodes, each of which is tried
-	change      func() cluster.Op
+	change      func() metadata.Op
 }
 
 var topologies = []topology{
 	{name: "one shard"},
 	{name: "cluster mode", clusterMode: true},
-	{name: "moved", change: func() cluster.Op { return moveOf(0, 0) }},
-	{name: "spread", change: func() cluster.Op { return spreadOf(0, 3, true) }},
+	{name: "moved", change: func() metadata.Op { return moveOf(0, 0) }},
+	{name: "spread", change: func() metadata.Op { return spreadOf(0, 3, true) }},
 	{name: "three nodes", three: true},
-	{name: "three nodes, moved", three: true, change: func() cluster.Op { return moveOf(0, 0) }},
-	{name: "three nodes, spread", three: true, change: func() cluster.Op { return spreadOf(0, 3, true) }},
+	{name: "three nodes, moved", three: true, change: func() metadata.Op { return moveOf(0, 0) }},
+	{name: "three nodes, spread", three: true, change: func() metadata.Op { return spreadOf(0, 3, true) }},
 }
 
 func (x topology) start(t *testing.T) (list []*testServer) {
@@ -258,7 +259,7 @@ func TestInfoHasThePolicyOfTheSelectedDatabase(t *testing.T) {
 func TestCheckPredictsTheRefusalsOfASpread(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
-	ask := func(q cluster.TrafficRequest) cluster.NodeTraffic {
+	ask := func(q control.TrafficRequest) control.NodeTraffic {
 		traffic, err := ts.host.Node.Serving().Traffic(q)
 		if err != nil {
 			t.Fatal(err)
@@ -271,7 +272,7 @@ func TestCheckPredictsTheRefusalsOfASpread(t *testing.T) {
 	c, worker := ts.dial(), ts.dial()
 	worker.Send(servertest.Line("BRPOP high low 0"))
 	servertest.Eventually(t, "the worker waits", func() bool { return infoOf(c, "blocked_clients") == 1 })
-	q := cluster.TrafficRequest{Databases: keyspace.DatabasesOf(0), Watch: time.Hour}
+	q := control.TrafficRequest{Databases: keyspace.DatabasesOf(0), Watch: time.Hour}
 	ask(q)
 	runPipeline(t, c, requests)
 	var predicted, refused []string
@@ -283,7 +284,7 @@ func TestCheckPredictsTheRefusalsOfASpread(t *testing.T) {
 	changePlacement(t, []*testServer{ts}, spreadOf(0, 2, false))
 	wantContains(t, worker.Reply(), "CROSSSLOT")
 	runPipeline(t, c, requests)
-	for _, x := range ask(cluster.TrafficRequest{}).Refusals {
+	for _, x := range ask(control.TrafficRequest{}).Refusals {
 		refused = append(refused, fmt.Sprint(x.TrafficCount))
 	}
 	slices.Sort(predicted)

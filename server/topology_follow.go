@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -119,10 +119,10 @@ func (srv *Server) dialLink(ctx context.Context, node string) (net.Conn, error) 
 func (srv *Server) dialService(ctx context.Context, node string, kind byte) (net.Conn, error) {
 	m := srv.host.Node.Member
 	v := m.View()
-	if v == nil || v.Address(cluster.NodeID(node)) == "" || m.Endpoint == nil {
+	if v == nil || v.Address(metadata.NodeID(node)) == "" || m.Endpoint == nil {
 		return nil, fmt.Errorf("the address of node %.40s is unknown", node)
 	}
-	return m.Endpoint.DialNode(ctx, v.Address(cluster.NodeID(node)), node, peer.Service{Kind: kind})
+	return m.Endpoint.DialNode(ctx, v.Address(metadata.NodeID(node)), node, peer.Service{Kind: kind})
 }
 
 // leaderPollInterval is how often the server checks whether a shard has a new leader.

@@ -12,7 +12,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
@@ -82,7 +82,7 @@ func newFakeTopology(self, shards int) *fakeTopology {
 	f.mu.progress = map[uint32]membership.ShardProgress{}
 	for i := range shards {
 		from, to := i*front.Slots/shards, (i+1)*front.Slots/shards-1
-		m.Shards = append(m.Shards, membership.ClusterShard{ID: uint32(i + 1), Slots: []cluster.Range{{From: uint16(from), To: uint16(to)}},
+		m.Shards = append(m.Shards, membership.ClusterShard{ID: uint32(i + 1), Slots: []metadata.Range{{From: uint16(from), To: uint16(to)}},
 			Leader: fakeID(i%3 + 1), Led: true, Term: 5, Replicas: ids, Voters: 3})
 		p := membership.ShardProgress{Applied: 100}
 		for n := 1; n <= 3; n++ {
@@ -509,12 +509,12 @@ func TestFailoverThatFailsLeavesNoTrace(t *testing.T) {
 	id := leader.host.Node.Local()[0].ID
 	wanted := m.View().Shard(id).Replicas[0]
 	for _, ts := range list {
-		if other := ts.host.Node.Member.ID.Node; ts != leader && cluster.NodeID(other) != wanted {
+		if other := ts.host.Node.Member.ID.Node; ts != leader && metadata.NodeID(other) != wanted {
 			ts.end(false)
 			ctx, abort := context.WithCancel(t.Context())
 			ended := make(chan error, 1)
 			go func() { ended <- m.Transfer(ctx, id, other) }()
-			servertest.Eventually(t, "the target is the preferred leader", func() bool { return m.View().Shard(id).Replicas[0] == cluster.NodeID(other) })
+			servertest.Eventually(t, "the target is the preferred leader", func() bool { return m.View().Shard(id).Replicas[0] == metadata.NodeID(other) })
 			abort()
 			if err := <-ended; err == nil {
 				t.Error("the transfer to a stopped node succeeded")

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
@@ -21,37 +21,37 @@ import (
 // leaders, down nodes and migrations in progress.
 func TestClusterMapFromMetadata(t *testing.T) {
 	t.Parallel()
-	id := func(n int) cluster.NodeID { return cluster.NodeID(fakeID(n)) }
-	d := &cluster.Document{
+	id := func(n int) metadata.NodeID { return metadata.NodeID(fakeID(n)) }
+	d := &metadata.Cluster{
 		ClusterID: strings.Repeat("c", 40), Epoch: 9,
-		Nodes: []cluster.Node{{ID: id(1), Client: "10.0.0.1:7001", Secure: "10.0.0.1:7101", Peer: "10.0.0.1:17001"}, {ID: id(2), Client: "[::1]:7002", Peer: "[::1]:17002"},
-			{ID: id(3), Client: "c.example:7003", Peer: "c.example:17003", State: cluster.NodeGone}},
-		Shards: []cluster.Shard{
-			{ID: 1, Slots: []cluster.Range{{From: 0, To: 99}}, Replicas: []cluster.NodeID{id(1), id(2)}, Leader: id(2), Term: 4},
-			{ID: 2, Slots: []cluster.Range{{From: 100, To: 16383}}, Replicas: []cluster.NodeID{id(2), id(1)}, Leader: id(3), Term: 6},
-			{ID: 3, Replicas: []cluster.NodeID{id(2)}},
+		Nodes: []metadata.Node{{ID: id(1), Client: "10.0.0.1:7001", Secure: "10.0.0.1:7101", Peer: "10.0.0.1:17001"}, {ID: id(2), Client: "[::1]:7002", Peer: "[::1]:17002"},
+			{ID: id(3), Client: "c.example:7003", Peer: "c.example:17003", State: metadata.NodeGone}},
+		Shards: []metadata.Shard{
+			{ID: 1, Slots: []metadata.Range{{From: 0, To: 99}}, Replicas: []metadata.NodeID{id(1), id(2)}, Leader: id(2), Term: 4},
+			{ID: 2, Slots: []metadata.Range{{From: 100, To: 16383}}, Replicas: []metadata.NodeID{id(2), id(1)}, Leader: id(3), Term: 6},
+			{ID: 3, Replicas: []metadata.NodeID{id(2)}},
 		},
-		Migrations: []cluster.Migration{{From: 2, To: 1, Slots: []cluster.Range{{From: 100, To: 101}}, State: cluster.MigrationCopying},
-			{From: 1, To: 2, Slots: []cluster.Range{{From: 5, To: 5}}, State: cluster.MigrationFlipped}},
+		Migrations: []metadata.Migration{{From: 2, To: 1, Slots: []metadata.Range{{From: 100, To: 101}}, State: metadata.MigrationCopying},
+			{From: 1, To: 2, Slots: []metadata.Range{{From: 5, To: 5}}, State: metadata.MigrationFlipped}},
 	}
-	got := membership.MapOf(cluster.NewView(d), id(1), membership.Liveness{
-		Leader: func(shard uint32) (cluster.NodeID, uint64) {
+	got := membership.MapOf(metadata.NewView(d), id(1), membership.Liveness{
+		Leader: func(shard uint32) (metadata.NodeID, uint64) {
 			if shard == 1 {
 				return id(1), 5
 			}
 			return "", 0
 		},
-		Down: func(node cluster.NodeID) bool { return node == id(2) },
+		Down: func(node metadata.NodeID) bool { return node == id(2) },
 	})
 	want := &membership.ClusterMap{ID: d.ClusterID, Epoch: 9, Self: fakeID(1),
 		Nodes: []membership.ClusterNode{{ID: fakeID(1), Host: "10.0.0.1", Port: 7001, TLSPort: 7101, PeerPort: 17001}, {ID: fakeID(2), Host: "::1", Port: 7002, PeerPort: 17002, Down: true},
 			{ID: fakeID(3), Host: "c.example", Port: 7003, PeerPort: 17003, Down: true}},
 		Shards: []membership.ClusterShard{
-			{ID: 1, Slots: []cluster.Range{{From: 0, To: 99}}, Leader: fakeID(1), Led: true, Term: 5, Replicas: []string{fakeID(1), fakeID(2)}, Voters: 1},
-			{ID: 2, Slots: []cluster.Range{{From: 100, To: 16383}}, Leader: fakeID(3), Term: 6, Replicas: []string{fakeID(2), fakeID(1), fakeID(3)}, Voters: 1},
+			{ID: 1, Slots: []metadata.Range{{From: 0, To: 99}}, Leader: fakeID(1), Led: true, Term: 5, Replicas: []string{fakeID(1), fakeID(2)}, Voters: 1},
+			{ID: 2, Slots: []metadata.Range{{From: 100, To: 16383}}, Leader: fakeID(3), Term: 6, Replicas: []string{fakeID(2), fakeID(1), fakeID(3)}, Voters: 1},
 			{ID: 3, Leader: fakeID(2), Replicas: []string{fakeID(2)}, Voters: 1},
 		},
-		Moves: []membership.SlotMove{{Slots: []cluster.Range{{From: 100, To: 101}}, From: 2, To: 1}},
+		Moves: []membership.SlotMove{{Slots: []metadata.Range{{From: 100, To: 101}}, From: 2, To: 1}},
 	}
 	if n := got.Node(fakeID(3)); n != &got.Nodes[2] || got.Node(fakeID(4)) != nil {
 		t.Errorf("looking up the third node returned %+v", n)

@@ -17,7 +17,8 @@ import (
 	"golang.org/x/term"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/plural"
 	"github.com/larder-db/larder/server/node"
 )
@@ -63,16 +64,16 @@ func (c *backupNowCmd) Run() error {
 	ctx, cancel := interruptible()
 	defer cancel()
 	begun := time.Now()
-	status := backupStatusLine{printed: begun}
+	current := backupStatusLine{printed: begun}
 	m, err := backup.Take(ctx, client, to, backup.Options{
 		Release: node.Version, Clock: time.Now, Random: rand.Uint64, EncryptTo: c.EncryptTo, ReleaseLog: true,
-		Progress: func(done float64) { status.print(cluster.NewEstimate(done, time.Since(begun))) },
+		Progress: func(done float64) { current.print(status.NewEstimate(done, time.Since(begun))) },
 		Told: func(s *backup.Shard) {
-			status.clear()
+			current.clear()
 			fmt.Printf("shard %d: %s, %s\n", s.ID, plural.Of(s.Keys, "key"), formatSize(s.Size()))
 		},
 	})
-	status.clear()
+	current.clear()
 	if err != nil {
 		return fmt.Errorf("backup failed: %w", err)
 	}
@@ -88,7 +89,7 @@ type backupStatusLine struct {
 }
 
 // print shows an estimate, at most once per second. It ignores nil, which older servers report.
-func (l *backupStatusLine) print(e *cluster.Estimate) {
+func (l *backupStatusLine) print(e *status.Estimate) {
 	if e == nil || time.Since(l.printed) < time.Second {
 		return
 	}
@@ -181,11 +182,11 @@ type listedBackup struct {
 	Bytes   int64      `json:"bytes"` // size in the backup location
 	Fault   string     `json:"fault,omitempty"`
 
-	Omitted cluster.DatabaseSet `json:"omitted_databases,omitzero"`
+	Omitted metadata.DatabaseSet `json:"omitted_databases,omitzero"`
 }
 
 // describeWhole returns the state of an intact backup.
-func describeWhole(omitted cluster.DatabaseSet) string {
+func describeWhole(omitted metadata.DatabaseSet) string {
 	if omitted.IsZero() {
 		return "whole"
 	}

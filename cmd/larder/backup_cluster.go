@@ -8,7 +8,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 // A cluster with backup-to takes its own backups. The commands in this file control them through a node's admin API.
@@ -27,7 +29,7 @@ func (c *backupNowCmd) runOnCluster() error {
 	}
 	ctx, cancel := interruptible()
 	defer cancel()
-	var begun cluster.BackupBegun
+	var begun control.BackupBegun
 	if err := client.Call(ctx, http.MethodPost, "/v1/backups", nil, &begun); err != nil {
 		return fmt.Errorf("backup failed: %w", err)
 	}
@@ -69,9 +71,9 @@ func (c *backupNowCmd) runOnCluster() error {
 }
 
 // reportOutcome reports the result of a backup that is neither running nor the latest one in the status.
-func (c *backupNowCmd) reportOutcome(ctx context.Context, client *cluster.AdminClient, name string, s *cluster.BackupStatus) error {
-	var b cluster.BackupReport
-	if err := client.Call(ctx, http.MethodGet, cluster.BackupPath(name), nil, &b); err == nil && b.State == "whole" {
+func (c *backupNowCmd) reportOutcome(ctx context.Context, client *admin.Client, name string, s *status.BackupStatus) error {
+	var b status.BackupReport
+	if err := client.Call(ctx, http.MethodGet, admin.BackupPath(name), nil, &b); err == nil && b.State == "whole" {
 		fmt.Printf("backup %s completed\n", name)
 		return nil
 	}
@@ -121,7 +123,7 @@ func errorSuffix(err string) string {
 }
 
 // backupLine summarizes a cluster's backups in one line. It returns "" if the cluster takes none.
-func backupLine(r *cluster.BackupsReport, now time.Time) string {
+func backupLine(r *status.BackupsReport, now time.Time) string {
 	s := r.Backups
 	if s == nil {
 		return ""

@@ -8,7 +8,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/internal/plural"
 )
 
@@ -26,7 +26,7 @@ func (*backupRestorePointCmd) Help() string {
 
 func (c *backupRestorePointCmd) Run() error {
 	if c.Name == "" {
-		var list []cluster.RestorePoint
+		var list []admin.RestorePoint
 		if err := c.call(http.MethodGet, "/v1/marks", nil, &list); err != nil {
 			return err
 		}
@@ -43,8 +43,8 @@ func (c *backupRestorePointCmd) Run() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
 	defer cancel()
-	var m cluster.RestorePoint
-	if err := client.Call(ctx, http.MethodPost, "/v1/marks", cluster.MakeRestorePoint{Name: c.Name}, &m); err != nil {
+	var m admin.RestorePoint
+	if err := client.Call(ctx, http.MethodPost, "/v1/marks", admin.MakeRestorePoint{Name: c.Name}, &m); err != nil {
 		if ctx.Err() != nil {
 			return fmt.Errorf("the restore point was not confirmed within %v: larder backup status shows how far the log is archived", c.Timeout)
 		}
@@ -54,6 +54,6 @@ func (c *backupRestorePointCmd) Run() error {
 	return nil
 }
 
-func restorePointTime(m *cluster.RestorePoint) string {
+func restorePointTime(m *admin.RestorePoint) string {
 	return time.UnixMilli(m.Time).UTC().Format("2006-01-02 15:04:05.000 UTC")
 }

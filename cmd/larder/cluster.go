@@ -16,7 +16,10 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/textfile"
 	"github.com/larder-db/larder/server/node"
 )
@@ -54,7 +57,7 @@ type clusterCmd struct {
 	Recover        clusterRecoverCmd        `cmd:"" help:"Create a new cluster from stopped survivors after the permanent loss of the meta group's quorum. Loses writes."`
 }
 
-// adminTarget holds the flags for calling a node's admin API. Without credentials, cluster.AdminClient tries those that
+// adminTarget holds the flags for calling a node's admin API. Without credentials, admin.Client tries those that
 // the node stores for its own operating system user.
 type adminTarget struct {
 	Addr     string `help:"Client address of a node, used to discover its admin API." default:"127.0.0.1:6379" placeholder:"HOST:PORT"`
@@ -72,7 +75,7 @@ type adminTarget struct {
 // adminTimeout is the timeout of one admin API call.
 const adminTimeout = 30 * time.Second
 
-func (t adminTarget) client() (*cluster.AdminClient, error) {
+func (t adminTarget) client() (*admin.Client, error) {
 	if address, ok := strings.CutPrefix(t.Admin, "https://"); ok {
 		return t.secureClient(strings.TrimSuffix(address, "/"))
 	}
@@ -102,18 +105,18 @@ func (t adminTarget) client() (*cluster.AdminClient, error) {
 			return nil, fmt.Errorf("the admin API of %s: %w", t.Addr, err)
 		}
 	}
-	return &cluster.AdminClient{Address: address, Token: t.Token, User: t.User, Password: t.Password}, nil
+	return &admin.Client{Address: address, Token: t.Token, User: t.User, Password: t.Password}, nil
 }
 
 // secureClient returns a client for the tls-admin-port at address.
-func (t adminTarget) secureClient(address string) (*cluster.AdminClient, error) {
+func (t adminTarget) secureClient(address string) (*admin.Client, error) {
 	flags := tlsFlags{CACert: t.CACert, Cert: t.Cert, Key: t.Key, SNI: t.SNI, Insecure: t.Insecure}
 	secure, err := flags.loadTLSConfig()
 	if err != nil {
 		return nil, err
 	}
 	transport := renewingTransport(flags.renewing(secure))
-	return &cluster.AdminClient{Address: address, Secure: true, Token: t.Token, User: t.User, Password: t.Password, HTTP: &http.Client{Transport: transport}}, nil
+	return &admin.Client{Address: address, Secure: true, Token: t.Token, User: t.User, Password: t.Password, HTTP: &http.Client{Transport: transport}}, nil
 }
 
 // renewingTransport sends each request over a new connection, with the TLS configuration that the function returns.
@@ -176,7 +179,7 @@ type clusterStatusCmd struct {
 }
 
 func (s *clusterStatusCmd) Run() error {
-	var r cluster.Report
+	var r status.Report
 	if err := s.call(http.MethodGet, "/v1/status", nil, &r); err != nil {
 		return err
 	}
@@ -188,7 +191,7 @@ func (s *clusterStatusCmd) Run() error {
 	if err := printReport(os.Stdout, &r); err != nil {
 		return err
 	}
-	var slots []cluster.BusySlot
+	var slots []plan.BusySlot
 	if r.Balance == nil || s.call(http.MethodGet, "/v1/busy-slots", nil, &slots) != nil {
 		return nil // the user may not see the names of keys
 	}
@@ -198,16 +201,16 @@ func (s *clusterStatusCmd) Run() error {
 }
 
 // shortID returns the first 8 characters of a node ID. Commands accept such prefixes.
-func shortID(id cluster.NodeID) string { return string(id[:min(len(id), 8)]) }
+func shortID(id metadata.NodeID) string { return string(id[:min(len(id), 8)]) }
 
-func printReport(w io.Writer, r *cluster.Report) error {
+func printReport(w io.Writer, r *status.Report) error {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
 	settled := "settled"
 	switch {
 	case !r.Settled:
 		settled = "changing"
-	case slices.ContainsFunc(r.Nodes, func(n cluster.NodeReport) bool { return !n.Answers }):
+	case slices.ContainsFunc(r.Nodes, func(n status.NodeReport) bool { return !n.Answers }):
 		settled = "not complete"
 	}
 	p("%s\n", r.Outlook())
@@ -223,7 +226,7 @@ func printReport(w io.Writer, r *cluster.Report) error {
 		p("%s\n", line)
 	}
 	for _, n := range r.Nodes {
-		if h := n.Health; h != nil && h.Fitness != cluster.Fit && h.Disk == "healthy" { // the outlook names the others
+		if h := n.Health; h != nil && h.Fitness != plan.Fit && h.Disk == "healthy" { // the outlook names the others
 			p("node %s %s\n", shortID(n.ID), h.Fitness.Describe())
 		}
 	}
@@ -254,7 +257,7 @@ func printReport(w io.Writer, r *cluster.Report) error {
 	p("\nSHARD\t%s\tTERM\tREPLICAS (* leads, + votes, - learns, ! missing)\n", slotsTitle)
 	for _, g := range r.Groups {
 		name, slots := strconv.FormatUint(uint64(g.Group), 10), formatRanges(g.Slots)
-		if g.Group == cluster.MetaGroup {
+		if g.Group == metadata.MetaGroup {
 			name, slots = "meta", "-"
 		}
 		term := strconv.FormatUint(g.Term, 10)
@@ -314,7 +317,7 @@ func orDash(s string) string {
 }
 
 // formatRanges formats slot ranges as in 0-99,200.
-func formatRanges(list []cluster.Range) string {
+func formatRanges(list []metadata.Range) string {
 	var out []string
 	for _, r := range list {
 		if r.From == r.To {
@@ -327,8 +330,8 @@ func formatRanges(list []cluster.Range) string {
 }
 
 // parseRanges is the inverse of formatRanges.
-func parseRanges(text string) ([]cluster.Range, error) {
-	var out []cluster.Range
+func parseRanges(text string) ([]metadata.Range, error) {
+	var out []metadata.Range
 	for part := range strings.SplitSeq(text, ",") {
 		from, to, isRange := strings.Cut(part, "-")
 		if !isRange {
@@ -336,15 +339,15 @@ func parseRanges(text string) ([]cluster.Range, error) {
 		}
 		a, errA := strconv.ParseUint(from, 10, 16)
 		b, errB := strconv.ParseUint(to, 10, 16)
-		if errA != nil || errB != nil || a > b || b >= cluster.Slots {
+		if errA != nil || errB != nil || a > b || b >= metadata.Slots {
 			return nil, fmt.Errorf("invalid slot range %q: expected a list such as 0-99,200", part)
 		}
-		out = append(out, cluster.Range{From: uint16(a), To: uint16(b)})
+		out = append(out, metadata.Range{From: uint16(a), To: uint16(b)})
 	}
 	return out, nil
 }
 
-func formatReplicas(list []cluster.ReplicaReport) string {
+func formatReplicas(list []status.ReplicaReport) string {
 	marks := map[string]string{"leader": "*", "voter": "+", "learner": "-", "missing": "!"}
 	var out []string
 	for _, r := range list {
@@ -381,7 +384,7 @@ type clusterWaitCmd struct {
 func (c *clusterWaitCmd) Run() error {
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
 	defer cancel()
-	var client *cluster.AdminClient
+	var client *admin.Client
 	for last := "no response yet"; ; {
 		var err error
 		if client == nil {
@@ -392,7 +395,7 @@ func (c *clusterWaitCmd) Run() error {
 				last = err.Error()
 			}
 		}
-		var r cluster.Report
+		var r status.Report
 		if err == nil {
 			r, err = client.Status(ctx)
 		}
@@ -413,7 +416,7 @@ func (c *clusterWaitCmd) Run() error {
 
 // awaitStatus polls the cluster's status until pending returns "", and returns the latest one. After the timeout, the error has the
 // latest result of pending.
-func awaitStatus(client *cluster.AdminClient, timeout time.Duration, pending func(*cluster.Report) string) (latest cluster.Report, err error) {
+func awaitStatus(client *admin.Client, timeout time.Duration, pending func(*status.Report) string) (latest status.Report, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	for last := "no response yet"; ; {
@@ -437,11 +440,11 @@ func awaitStatus(client *cluster.AdminClient, timeout time.Duration, pending fun
 
 // laggingVoter describes the first voter that could not stand in for a lost one. It returns "" if there is none.
 // With skipDown, voters that do not answer are ignored.
-func laggingVoter(r *cluster.Report, skipDown bool) string {
+func laggingVoter(r *status.Report, skipDown bool) string {
 	for _, g := range r.Groups {
 		for _, v := range g.Replicas {
 			if v.Votes() && !v.Available() && (v.Answers || !skipDown) {
-				return fmt.Sprintf("the voter of %s on node %s %s", cluster.GroupName(g.Group), shortID(v.Node), v.WhyUnavailable())
+				return fmt.Sprintf("the voter of %s on node %s %s", status.GroupName(g.Group), shortID(v.Node), v.WhyUnavailable())
 			}
 		}
 	}
@@ -449,7 +452,7 @@ func laggingVoter(r *cluster.Report, skipDown bool) string {
 }
 
 // unmetCondition describes the first condition that the cluster does not meet yet, or returns "".
-func (c *clusterWaitCmd) unmetCondition(r *cluster.Report) string {
+func (c *clusterWaitCmd) unmetCondition(r *status.Report) string {
 	for _, g := range r.Groups {
 		answer := 0
 		for _, v := range g.Replicas {
@@ -459,9 +462,9 @@ func (c *clusterWaitCmd) unmetCondition(r *cluster.Report) string {
 		}
 		switch {
 		case g.Leader == "":
-			return cluster.GroupName(g.Group) + " has no leader"
+			return status.GroupName(g.Group) + " has no leader"
 		case answer < c.Voters, 2*answer <= g.Voters: // a leader that has lost its majority keeps its role for a few seconds
-			return fmt.Sprintf("%s has %d voters, of which %d respond", cluster.GroupName(g.Group), g.Voters, answer)
+			return fmt.Sprintf("%s has %d voters, of which %d respond", status.GroupName(g.Group), g.Voters, answer)
 		}
 	}
 	if !c.Settled {
@@ -473,15 +476,15 @@ func (c *clusterWaitCmd) unmetCondition(r *cluster.Report) string {
 	if !r.Settled {
 		return "changes are in progress"
 	}
-	if i := slices.IndexFunc(r.Groups, func(g cluster.GroupReport) bool { return g.OneDisk }); i >= 0 {
-		return "the writes of " + cluster.GroupName(r.Groups[i].Group) + " are on one disk, because no other replica keeps up"
+	if i := slices.IndexFunc(r.Groups, func(g status.GroupReport) bool { return g.OneDisk }); i >= 0 {
+		return "the writes of " + status.GroupName(r.Groups[i].Group) + " are on one disk, because no other replica keeps up"
 	}
 	return laggingVoter(r, false)
 }
 
 // shownState returns a node's state for the status table. The metadata calls a node up until its replicas are replaced.
-func shownState(n *cluster.NodeReport) string {
-	if n.State == cluster.NodeUp && !n.Answers {
+func shownState(n *status.NodeReport) string {
+	if n.State == metadata.NodeUp && !n.Answers {
 		return "down"
 	}
 	return string(n.State)

@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 type clusterAddCmd struct {
@@ -30,13 +30,13 @@ func (c *clusterAddCmd) Run() error {
 	if c.Node == "" {
 		return c.printInstructions(os.Stdout, sharedOptions(client))
 	}
-	r, err := awaitStatus(client, c.Timeout, func(r *cluster.Report) string { return cmp.Or(joinPending(r, c.Node), laggingVoter(r, false)) })
+	r, err := awaitStatus(client, c.Timeout, func(r *status.Report) string { return cmp.Or(joinPending(r, c.Node), laggingVoter(r, false)) })
 	warnOfDirectives(&r, c.Node)
 	return err
 }
 
 // joinPending describes why the node at address has not finished joining, or returns "".
-func joinPending(r *cluster.Report, address string) string {
+func joinPending(r *status.Report, address string) string {
 	for _, n := range r.Nodes {
 		switch {
 		case n.Client != address:

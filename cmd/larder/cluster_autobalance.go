@@ -6,7 +6,9 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/plan"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 type clusterAutoBalanceCmd struct {
@@ -25,8 +27,8 @@ func (*clusterAutoBalanceCmd) Help() string {
 }
 
 func (c *clusterAutoBalanceCmd) Run() error {
-	var plan cluster.BalancePlan
-	if err := c.call(http.MethodPost, "/v1/auto-balance", cluster.AutoBalanceRequest{Mode: c.Mode, Databases: c.Databases, DryRun: c.DryRun}, &plan); err != nil {
+	var plan admin.BalancePlan
+	if err := c.call(http.MethodPost, "/v1/auto-balance", admin.AutoBalanceRequest{Mode: c.Mode, Databases: c.Databases, DryRun: c.DryRun}, &plan); err != nil {
 		return err
 	}
 	if c.Mode != "off" {
@@ -51,9 +53,9 @@ func (c *clusterAutoBalanceCmd) Run() error {
 
 // watchRun prints the progress of the run until it has ended.
 func (c *clusterAutoBalanceCmd) watchRun() error {
-	var shown cluster.ReshardReport
+	var shown status.ReshardReport
 	canceled := false
-	err := c.watch(func(r *cluster.Report) string {
+	err := c.watch(func(r *status.Report) string {
 		running := r.Balance != nil && r.Balance.Running
 		if now := r.Reshard; now != nil && now.Automatic {
 			canceled = !running
@@ -77,7 +79,7 @@ func (c *clusterAutoBalanceCmd) watchRun() error {
 	return nil
 }
 
-func formatBalancePlan(plan *cluster.BalancePlan) string {
+func formatBalancePlan(plan *admin.BalancePlan) string {
 	switch {
 	case plan.Trouble != "":
 		return fmt.Sprintf("There is no plan yet: %s.\n", plan.Trouble)
@@ -97,7 +99,7 @@ func formatBalancePlan(plan *cluster.BalancePlan) string {
 }
 
 // balanceLine describes the state of automatic balancing, or returns "" if it is off.
-func balanceLine(b *cluster.BalanceReport) string {
+func balanceLine(b *status.BalanceReport) string {
 	var line string
 	switch {
 	case b.Running:
@@ -117,7 +119,7 @@ func balanceLine(b *cluster.BalanceReport) string {
 }
 
 // formatBalance returns the lines of the status about automatic balancing.
-func formatBalance(r *cluster.Report) string {
+func formatBalance(r *status.Report) string {
 	if r.Balance == nil {
 		return ""
 	}
@@ -147,7 +149,7 @@ func formatBalance(r *cluster.Report) string {
 }
 
 // formatShare returns the cells of a node's shares of the data and the load.
-func formatShare(s *cluster.NodeShare) string {
+func formatShare(s *status.NodeShare) string {
 	if s == nil {
 		return "-\t-"
 	}
@@ -155,7 +157,7 @@ func formatShare(s *cluster.NodeShare) string {
 }
 
 // formatBusySlots returns a table of slots, or "" if there are none.
-func formatBusySlots(slots []cluster.BusySlot) string {
+func formatBusySlots(slots []plan.BusySlot) string {
 	if len(slots) == 0 {
 		return ""
 	}

@@ -8,7 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 type nodeTarget struct {
@@ -19,13 +21,13 @@ type nodeTarget struct {
 type clusterDrainCmd struct{ nodeTarget }
 
 func (c *clusterDrainCmd) Run() error {
-	return c.call(http.MethodPost, cluster.NodePath(c.Node, "/drain"), nil, nil)
+	return c.call(http.MethodPost, admin.NodePath(c.Node, "/drain"), nil, nil)
 }
 
 type clusterUndrainCmd struct{ nodeTarget }
 
 func (c *clusterUndrainCmd) Run() error {
-	return c.call(http.MethodPost, cluster.NodePath(c.Node, "/undrain"), nil, nil)
+	return c.call(http.MethodPost, admin.NodePath(c.Node, "/undrain"), nil, nil)
 }
 
 type clusterReplicasCmd struct {
@@ -36,10 +38,10 @@ type clusterReplicasCmd struct {
 
 func (c *clusterReplicasCmd) Run() error {
 	// The request has no one_voter field, which older servers refuse.
-	if err := c.call(http.MethodPut, "/v1/replication-factor", cluster.SetReplicas{Replicas: c.Count}, nil); err != nil {
+	if err := c.call(http.MethodPut, "/v1/replication-factor", admin.SetReplicas{Replicas: c.Count}, nil); err != nil {
 		return err
 	}
-	if c.Count > 1 && cluster.VotersOf(c.Count) == 1 && !c.OneVoter {
+	if c.Count > 1 && metadata.VotersOf(c.Count) == 1 && !c.OneVoter {
 		fmt.Fprintf(os.Stderr, "larder: warning: %d replicas have one voter: if its node is lost, the shard stops without a failover. "+
 			"While the other node is down, writes are on one disk. Use 3 replicas\n", c.Count)
 	}
@@ -52,7 +54,7 @@ type clusterReadersCmd struct {
 }
 
 func (c *clusterReadersCmd) Run() error {
-	return c.call(http.MethodPut, "/v1/read-replicas", cluster.SetReadReplicas{Replicas: c.Count}, nil)
+	return c.call(http.MethodPut, "/v1/read-replicas", metadata.SetReadReplicas{Replicas: c.Count}, nil)
 }
 
 type clusterAddShardsCmd struct {
@@ -61,7 +63,7 @@ type clusterAddShardsCmd struct {
 }
 
 func (c *clusterAddShardsCmd) Run() error {
-	return c.call(http.MethodPost, "/v1/shards", cluster.AddShards{Count: c.Count}, nil)
+	return c.call(http.MethodPost, "/v1/shards", metadata.AddShards{Count: c.Count}, nil)
 }
 
 type clusterRmShardCmd struct {
@@ -89,8 +91,8 @@ type clusterMoveCmd struct {
 }
 
 func (c *clusterMoveCmd) Run() error {
-	var done cluster.Accepted
-	if err := c.call(http.MethodPost, withEvict("/v1/moves", c.Evict), cluster.StartMove{Shard: c.Shard, From: c.From, To: c.To}, &done); err != nil {
+	var done admin.Accepted
+	if err := c.call(http.MethodPost, withEvict("/v1/moves", c.Evict), admin.StartMove{Shard: c.Shard, From: c.From, To: c.To}, &done); err != nil {
 		return err
 	}
 	fmt.Println("move", done.ID)
@@ -98,7 +100,7 @@ func (c *clusterMoveCmd) Run() error {
 		return nil
 	}
 	has := false
-	err := c.watch(func(r *cluster.Report) string {
+	err := c.watch(func(r *status.Report) string {
 		has = isAssigned(r, c.Shard, c.To)
 		for _, m := range r.Moves {
 			if m.ID == done.ID {
@@ -122,19 +124,19 @@ func withEvict(path string, evict bool) string {
 }
 
 // findNode returns the member with the given ID, prefix or address.
-func findNode(r *cluster.Report, node string) (cluster.NodeID, error) {
-	var d cluster.Document
+func findNode(r *status.Report, node string) (metadata.NodeID, error) {
+	var d metadata.Cluster
 	for _, n := range r.Nodes {
 		d.Nodes = append(d.Nodes, n.Node)
 	}
-	return d.FindNode(node)
+	return admin.FindNode(&d, node)
 }
 
 // isAssigned reports whether the node with the given ID, prefix or address is assigned a replica of shard.
-func isAssigned(r *cluster.Report, shard uint32, node string) bool {
+func isAssigned(r *status.Report, shard uint32, node string) bool {
 	id, err := findNode(r, node)
-	return err == nil && slices.ContainsFunc(r.Groups, func(g cluster.GroupReport) bool {
-		return g.Group == shard && slices.ContainsFunc(g.Replicas, func(v cluster.ReplicaReport) bool { return v.Node == id && v.Wanted })
+	return err == nil && slices.ContainsFunc(r.Groups, func(g status.GroupReport) bool {
+		return g.Group == shard && slices.ContainsFunc(g.Replicas, func(v status.ReplicaReport) bool { return v.Node == id && v.Wanted })
 	})
 }
 
@@ -152,8 +154,8 @@ func (c *clusterMigrateCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	var done cluster.Accepted
-	if err := c.call(http.MethodPost, withEvict("/v1/migrations", c.Evict), cluster.StartMigration{From: c.From, To: c.To, Slots: slots}, &done); err != nil {
+	var done admin.Accepted
+	if err := c.call(http.MethodPost, withEvict("/v1/migrations", c.Evict), admin.StartMigration{From: c.From, To: c.To, Slots: slots}, &done); err != nil {
 		return err
 	}
 	fmt.Println("migration", done.ID)
@@ -161,7 +163,7 @@ func (c *clusterMigrateCmd) Run() error {
 		return nil
 	}
 	has := false
-	err = c.watch(func(r *cluster.Report) string {
+	err = c.watch(func(r *status.Report) string {
 		has = hasSlots(r, 0, c.To, slots)
 		for _, m := range r.Migrations {
 			if m.ID == done.ID {
@@ -177,7 +179,7 @@ func (c *clusterMigrateCmd) Run() error {
 }
 
 // hasSlots reports whether a shard owns all the given slots of a database.
-func hasSlots(r *cluster.Report, db int, shard uint32, slots []cluster.Range) bool {
+func hasSlots(r *status.Report, db int, shard uint32, slots []metadata.Range) bool {
 	for _, g := range r.Groups {
 		if g.Group != shard {
 			continue
@@ -187,8 +189,8 @@ func hasSlots(r *cluster.Report, db int, shard uint32, slots []cluster.Range) bo
 				g.Slots = p.Slots[shard]
 			}
 		}
-		return !slices.ContainsFunc(slots, func(s cluster.Range) bool {
-			return !slices.ContainsFunc(g.Slots, func(o cluster.Range) bool { return o.From <= s.From && s.To <= o.To })
+		return !slices.ContainsFunc(slots, func(s metadata.Range) bool {
+			return !slices.ContainsFunc(g.Slots, func(o metadata.Range) bool { return o.From <= s.From && s.To <= o.To })
 		})
 	}
 	return false
@@ -196,10 +198,10 @@ func hasSlots(r *cluster.Report, db int, shard uint32, slots []cluster.Range) bo
 
 // watch polls the cluster's status and prints each new result of step, until that is "". It keeps polling while the
 // node is unreachable.
-func (t adminTarget) watch(step func(*cluster.Report) string) error {
+func (t adminTarget) watch(step func(*status.Report) string) error {
 	silent := false
 	for last := ""; ; time.Sleep(200 * time.Millisecond) {
-		var r cluster.Report
+		var r status.Report
 		if err := t.call(http.MethodGet, "/v1/status", nil, &r); err != nil {
 			if !silent {
 				fmt.Fprintln(os.Stderr, "larder:", err)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 )
 
 type clusterResetClockCmd struct {
@@ -25,7 +25,7 @@ func (c *clusterResetClockCmd) Run() error {
 	}
 	ctx, cancel := interruptible()
 	defer cancel()
-	var done cluster.ClocksReset
+	var done admin.ClocksReset
 	if err := client.Call(ctx, http.MethodPost, "/v1/clock/reset", nil, &done); err != nil {
 		return fmt.Errorf("%w; larder cluster status lists the clocks that are still off", err)
 	}

@@ -9,12 +9,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 // sharedOptions returns the options that a new node needs to agree with the members, each after a space. If the status is
 // unavailable, it prints a warning instead.
-func sharedOptions(client *cluster.AdminClient) string {
+func sharedOptions(client *admin.Client) string {
 	ctx, cancel := context.WithTimeout(context.Background(), adminTimeout)
 	defer cancel()
 	r, err := client.Status(ctx)
@@ -25,7 +27,7 @@ func sharedOptions(client *cluster.AdminClient) string {
 }
 
 // formatOptions returns the options for the common values that are not defaults, each after a space.
-func formatOptions(directives []cluster.DirectiveReport) (options string) {
+func formatOptions(directives []metadata.DirectiveReport) (options string) {
 	for _, d := range directives {
 		if !d.Default {
 			options += " --" + d.Name + " " + quoteForShell(d.Value)
@@ -45,13 +47,13 @@ func quoteForShell(text string) string {
 }
 
 // describeDifference returns the predicate of a sentence about a node that lacks the common value.
-func describeDifference(d cluster.DirectiveReport, id cluster.NodeID) string {
+func describeDifference(d metadata.DirectiveReport, id metadata.NodeID) string {
 	return fmt.Sprintf("has %s %s, and other nodes have %s", d.Name, quoteForShell(d.Differing[id]), quoteForShell(d.Value))
 }
 
 // formatDirectives returns a line for each value that differs from the common one. It omits the required directives, which the
 // outlook names.
-func formatDirectives(directives []cluster.DirectiveReport) (lines string) {
+func formatDirectives(directives []metadata.DirectiveReport) (lines string) {
 	for _, d := range directives {
 		if d.Required {
 			continue
@@ -64,7 +66,7 @@ func formatDirectives(directives []cluster.DirectiveReport) (lines string) {
 }
 
 // warnOfDirectives prints a warning for each directive in which the node at a client address differs from the common value.
-func warnOfDirectives(r *cluster.Report, address string) {
+func warnOfDirectives(r *status.Report, address string) {
 	for _, n := range r.Nodes {
 		for _, d := range r.Directives {
 			if _, differs := d.Differing[n.ID]; differs && n.Client == address {

@@ -8,7 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/cmd/internal/setup"
 )
 
@@ -49,17 +50,17 @@ func launchServer(configFile, owner string) error {
 
 // await waits until the node has its replicas, and returns the cluster's status. It does not wait for other nodes that are down,
 // which this one may be meant to replace.
-func (f setupFlags) await(n setup.Node) (cluster.Report, error) {
-	return awaitNode(n, f.Timeout, func(r *cluster.Report) string {
+func (f setupFlags) await(n setup.Node) (status.Report, error) {
+	return awaitNode(n, f.Timeout, func(r *status.Report) string {
 		return cmp.Or(joinPending(r, n.Token.Address), laggingVoter(r, true))
 	})
 }
 
 // awaitNode is awaitStatus for the node on this machine.
-func awaitNode(n setup.Node, timeout time.Duration, pending func(*cluster.Report) string) (cluster.Report, error) {
+func awaitNode(n setup.Node, timeout time.Duration, pending func(*status.Report) string) (status.Report, error) {
 	client, err := adminTarget{Addr: n.Local, Password: n.Password}.client()
 	if err != nil {
-		return cluster.Report{}, err
+		return status.Report{}, err
 	}
 	return awaitStatus(client, timeout, pending)
 }
@@ -68,7 +69,7 @@ func awaitNode(n setup.Node, timeout time.Duration, pending func(*cluster.Report
 const backupCheckTimeout = 30 * time.Second
 
 // backupsPending describes why the cluster is not known to reach its backup location, or returns "".
-func backupsPending(r *cluster.Report) string {
+func backupsPending(r *status.Report) string {
 	const noAnswer = "the backup location has not answered"
 	for _, l := range r.Logs {
 		if l.Error != "" || l.Term == 0 {
@@ -82,7 +83,7 @@ func backupsPending(r *cluster.Report) string {
 }
 
 // printSummary prints the URL for applications, and what remains to be decided.
-func printSummary(n setup.Node, r *cluster.Report) {
+func printSummary(n setup.Node, r *status.Report) {
 	address := url.URL{Scheme: "redis", User: url.UserPassword("default", cmp.Or(n.Password, "PASSWORD")), Host: n.Token.Address}
 	if n.TLS != "" {
 		address.Scheme, address.Host = "rediss", n.TLS
@@ -91,7 +92,7 @@ func printSummary(n setup.Node, r *cluster.Report) {
 	if n.Config != "" {
 		fmt.Printf("The node's data is in %s. After a stop, start it with: larder server %s\n", n.Dir, quoteForShell(n.Config))
 	}
-	backsUp := func(d cluster.DirectiveReport) bool { return d.Name == "backup-to" && !d.Default }
+	backsUp := func(d metadata.DirectiveReport) bool { return d.Name == "backup-to" && !d.Default }
 	if !slices.ContainsFunc(r.Directives, backsUp) {
 		fmt.Println("There are no backups yet. To enable them, repeat init with --backup-to LOCATION, and then each join.")
 	}

@@ -6,7 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/plan"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 type clusterMoveLeaderCmd struct {
@@ -29,19 +30,19 @@ func (c *clusterMoveLeaderCmd) Run() error {
 	if err := c.call(http.MethodPut, fmt.Sprintf("/v1/shards/%d/leader", c.Shard), map[string]string{"node": c.To}, nil); err != nil {
 		return err
 	}
-	if _, err := awaitStatus(client, c.Timeout, func(r *cluster.Report) string { return transferPending(r, c.Shard, c.To) }); err != nil {
+	if _, err := awaitStatus(client, c.Timeout, func(r *status.Report) string { return transferPending(r, c.Shard, c.To) }); err != nil {
 		return fmt.Errorf("%w. The node takes over as soon as it can, unless you choose another", err)
 	}
 	return nil
 }
 
 // transferPending describes why the node with the given ID, prefix or address does not lead a shard yet, or returns "".
-func transferPending(r *cluster.Report, shard uint32, node string) string {
+func transferPending(r *status.Report, shard uint32, node string) string {
 	id, err := findNode(r, node)
 	if err != nil {
 		return err.Error()
 	}
-	at := slices.IndexFunc(r.Groups, func(g cluster.GroupReport) bool { return g.Group == shard })
+	at := slices.IndexFunc(r.Groups, func(g status.GroupReport) bool { return g.Group == shard })
 	if at < 0 {
 		return fmt.Sprintf("there is no shard %d", shard)
 	}
@@ -58,7 +59,7 @@ func transferPending(r *cluster.Report, shard uint32, node string) string {
 		}
 	}
 	for _, n := range r.Nodes {
-		if n.ID == id && n.Health != nil && n.Health.Fitness != cluster.Fit {
+		if n.ID == id && n.Health != nil && n.Health.Fitness != plan.Fit {
 			return "the node " + n.Health.Fitness.Describe()
 		}
 	}

@@ -13,7 +13,9 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 )
@@ -28,7 +30,7 @@ type placementFlags struct {
 	Force     bool          `help:"Make the change without watching, even if requests will fail." xor:"check"`
 }
 
-func (c *placementFlags) request() (q cluster.PlacementRequest, err error) {
+func (c *placementFlags) request() (q admin.PlacementRequest, err error) {
 	if c.CheckTime < 0 || c.CheckTime > 24*time.Hour {
 		return q, errors.New("--check-time must be between 0 and 24h")
 	}
@@ -39,7 +41,7 @@ func (c *placementFlags) request() (q cluster.PlacementRequest, err error) {
 }
 
 // send sends a request that includes q, and prints the findings and the plan. notice follows them if the change starts.
-func (c *placementFlags) send(change string, q *cluster.PlacementRequest, request any, notice, whyEmpty string) error {
+func (c *placementFlags) send(change string, q *admin.PlacementRequest, request any, notice, whyEmpty string) error {
 	client, err := c.client()
 	if err != nil {
 		return err
@@ -49,7 +51,7 @@ func (c *placementFlags) send(change string, q *cluster.PlacementRequest, reques
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), q.WatchTime()+2*adminTimeout)
 	defer cancel()
-	var plan cluster.PlacementPlan
+	var plan admin.PlacementPlan
 	if err := client.Call(ctx, http.MethodPost, "/v1/placement/"+change, request, &plan); err != nil {
 		return err
 	}
@@ -75,7 +77,7 @@ func (c *placementFlags) send(change string, q *cluster.PlacementRequest, reques
 	return c.follow(c.adminTarget, &plan.ReshardPlan, change, whyEmpty)
 }
 
-func printFindings(w io.Writer, plan *cluster.PlacementPlan) error {
+func printFindings(w io.Writer, plan *admin.PlacementPlan) error {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
 	for _, node := range plan.Unwatched {
@@ -119,11 +121,11 @@ func (c *clusterMoveDatabaseCmd) Run() error {
 	}
 	var to uint64
 	if !strings.EqualFold(c.To, "new") {
-		if to, err = strconv.ParseUint(c.To, 10, 32); err != nil || to == cluster.MetaGroup {
+		if to, err = strconv.ParseUint(c.To, 10, 32); err != nil || to == metadata.MetaGroup {
 			return fmt.Errorf("invalid shard %q: use a number that larder cluster status lists, or new", c.To)
 		}
 	}
-	return c.send("move", &q, cluster.MoveDatabasesRequest{PlacementRequest: q, To: uint32(to)}, "", "that shard has the database already")
+	return c.send("move", &q, admin.MoveDatabasesRequest{PlacementRequest: q, To: uint32(to)}, "", "that shard has the database already")
 }
 
 type clusterSpreadDatabaseCmd struct {
@@ -137,7 +139,7 @@ const spreadNotice = `In a spread database, MGET, MSET, DEL and their like are a
 shards may overlap, and other commands across slots fail. larder cluster move-database makes it whole again.
 `
 
-// splitNotices describes the values of cluster.PlacementPlan.Splits.
+// splitNotices describes the values of admin.PlacementPlan.Splits.
 var splitNotices = map[command.Dependency]string{
 	command.DivisibleTransaction: "Transactions without WATCH are split by shard.\n",
 	command.SimpleTransaction: "Transactions that only set, expire or delete keys are split by shard. " +
@@ -149,12 +151,12 @@ func (c *clusterSpreadDatabaseCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	request := cluster.SpreadDatabasesRequest{PlacementRequest: q, Shards: c.Shards, SplitTransactions: c.SplitTransactions}
+	request := admin.SpreadDatabasesRequest{PlacementRequest: q, Shards: c.Shards, SplitTransactions: c.SplitTransactions}
 	return c.send("spread", &q, request, spreadNotice, "the database is already divided equally among that many shards")
 }
 
 // formatPlacements returns a table of the shards of all databases, or "" if they are the same for all.
-func formatPlacements(list []cluster.Placement) string {
+func formatPlacements(list []metadata.Placement) string {
 	if len(list) == 0 {
 		return ""
 	}
@@ -175,7 +177,7 @@ func formatPlacements(list []cluster.Placement) string {
 }
 
 // formatRefusals returns a line for each of the latest classes of refused requests.
-func formatRefusals(list []cluster.RefusedRequests) string {
+func formatRefusals(list []status.RefusedRequests) string {
 	const maxLines = 10
 	var b strings.Builder
 	for _, x := range list[:min(len(list), maxLines)] {

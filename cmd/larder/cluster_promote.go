@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 type clusterPromoteCmd struct {
@@ -43,10 +45,10 @@ func (c *clusterPromoteCmd) Run() error {
 }
 
 // promote repeats the request for as long as the standby is catching up.
-func (c *clusterPromoteCmd) promote() (p cluster.PromoteResult, err error) {
+func (c *clusterPromoteCmd) promote() (p admin.PromoteResult, err error) {
 	for deadline := time.Now().Add(c.Timeout); ; {
-		err = c.call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{Force: c.Force, KeepSource: c.KeepSource}, &p)
-		if !cluster.IsCatchingUp(err) || time.Now().After(deadline) {
+		err = c.call(http.MethodPost, "/v1/promote", admin.PromoteRequest{Force: c.Force, KeepSource: c.KeepSource}, &p)
+		if !status.IsCatchingUp(err) || time.Now().After(deadline) {
 			return p, err
 		}
 	}
@@ -79,8 +81,8 @@ func (c *clusterPromoteCmd) printProgress(w io.Writer) (stop func()) {
 }
 
 // standbyLine summarizes the lag of a standby cluster in one line. It returns "" for other clusters.
-func standbyLine(r *cluster.Report, now time.Time) string {
-	var oldest cluster.StandbyShard
+func standbyLine(r *status.Report, now time.Time) string {
+	var oldest metadata.StandbyShard
 	failed := ""
 	for _, s := range r.Standby {
 		if failed = cmp.Or(failed, s.Error, s.UsersError); !s.Ended && (oldest.Source == "" || s.Moment < oldest.Moment) {

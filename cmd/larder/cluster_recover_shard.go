@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/server/recovery"
 )
 
@@ -42,8 +43,8 @@ func (c *clusterRecoverShardCmd) Run() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), recoveryPlanTimeout)
 	defer cancel()
-	request := cluster.RecoverRequest{Shards: c.Shards, All: c.All, FromBackup: c.FromBackup, Empty: c.Empty, AcceptDataLoss: c.AcceptLoss}
-	var plan cluster.RecoveryPlan
+	request := status.RecoverRequest{Shards: c.Shards, All: c.All, FromBackup: c.FromBackup, Empty: c.Empty, AcceptDataLoss: c.AcceptLoss}
+	var plan status.RecoveryPlan
 	if err := api.Call(ctx, http.MethodPost, "/v1/shards/recover", request, &plan); err != nil {
 		return err
 	}
@@ -65,10 +66,10 @@ func (c *clusterRecoverShardCmd) Run() error {
 const maxRecoveryTrouble = time.Minute
 
 // await prints the progress of a recovery until its shards serve clients, or one of them needs the operator.
-func (c *clusterRecoverShardCmd) await(plan *cluster.RecoveryPlan) error {
+func (c *clusterRecoverShardCmd) await(plan *status.RecoveryPlan) error {
 	var failure error
 	lastProgress := time.Now()
-	err := c.watch(func(r *cluster.Report) string {
+	err := c.watch(func(r *status.Report) string {
 		step, isStuck := recoveryStep(r, plan)
 		if !isStuck {
 			lastProgress = time.Now()
@@ -85,14 +86,14 @@ func (c *clusterRecoverShardCmd) await(plan *cluster.RecoveryPlan) error {
 }
 
 // recoveryStep describes what a recovery waits for, or returns "" if it has ended.
-func recoveryStep(r *cluster.Report, plan *cluster.RecoveryPlan) (step string, isStuck bool) {
+func recoveryStep(r *status.Report, plan *status.RecoveryPlan) (step string, isStuck bool) {
 	if r.Version < plan.Version {
 		return "waiting for the cluster metadata", true
 	}
 	for _, g := range r.Groups {
 		switch {
-		case g.Recovery == nil || !slices.ContainsFunc(plan.Shards, func(s cluster.PlannedRecovery) bool { return s.Shard == g.Group }):
-		case !slices.ContainsFunc(r.Nodes, func(n cluster.NodeReport) bool { return n.ID == g.Recovery.Node && n.Answers }):
+		case g.Recovery == nil || !slices.ContainsFunc(plan.Shards, func(s status.PlannedRecovery) bool { return s.Shard == g.Group }):
+		case !slices.ContainsFunc(r.Nodes, func(n status.NodeReport) bool { return n.ID == g.Recovery.Node && n.Answers }):
 			return fmt.Sprintf("node %s, which prepares shard %d, does not answer", shortID(g.Recovery.Node), g.Group), true
 		case g.Recovery.Trouble != "":
 			return fmt.Sprintf("shard %d: %s", g.Group, g.Recovery.Trouble), true
@@ -103,7 +104,7 @@ func recoveryStep(r *cluster.Report, plan *cluster.RecoveryPlan) (step string, i
 	return step, false
 }
 
-func printRecoveryPlan(w io.Writer, plan *cluster.RecoveryPlan) error {
+func printRecoveryPlan(w io.Writer, plan *status.RecoveryPlan) error {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
 	for _, n := range plan.Lost {
@@ -115,7 +116,7 @@ func printRecoveryPlan(w io.Writer, plan *cluster.RecoveryPlan) error {
 		switch s.Source {
 		case "":
 			source, node = "none", "-"
-		case cluster.FromBackup:
+		case metadata.FromBackup:
 			source = "backup " + s.Archive.Backup
 		}
 		if s.State.Time > 0 {

@@ -7,7 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 const (
@@ -38,8 +40,8 @@ func (c *clusterRemoveCmd) Run() error {
 	if len(c.Nodes) == 1 && !c.DryRun && removeNode(client, c.Nodes[0]) == nil {
 		return nil // it held nothing
 	}
-	var plan cluster.DrainPlan
-	if err := c.call(http.MethodPost, "/v1/drain", cluster.DrainRequest{Nodes: c.Nodes, KeepShards: c.KeepShards, DryRun: c.DryRun}, &plan); err != nil {
+	var plan admin.DrainPlan
+	if err := c.call(http.MethodPost, "/v1/drain", admin.DrainRequest{Nodes: c.Nodes, KeepShards: c.KeepShards, DryRun: c.DryRun}, &plan); err != nil {
 		return err
 	}
 	for _, id := range plan.Nodes {
@@ -58,7 +60,7 @@ func (c *clusterRemoveCmd) Run() error {
 		return err
 	}
 	for _, shard := range plan.Merge {
-		if slices.ContainsFunc(r.Groups, func(g cluster.GroupReport) bool { return g.Group == shard }) {
+		if slices.ContainsFunc(r.Groups, func(g status.GroupReport) bool { return g.Group == shard }) {
 			fmt.Printf("Shard %d has stayed: larder cluster events has the reason.\n", shard)
 		}
 	}
@@ -66,17 +68,17 @@ func (c *clusterRemoveCmd) Run() error {
 	return removeNodes(client, plan.Nodes)
 }
 
-func removeNode(client *cluster.AdminClient, node string) error {
+func removeNode(client *admin.Client, node string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), adminTimeout)
 	defer cancel()
-	return client.Call(ctx, http.MethodDelete, cluster.NodePath(node, ""), nil, nil)
+	return client.Call(ctx, http.MethodDelete, admin.NodePath(node, ""), nil, nil)
 }
 
 // removeNodes removes drained nodes. It retries for a while, because the meta group may be electing a leader.
-func removeNodes(client *cluster.AdminClient, nodes []cluster.NodeID) error {
+func removeNodes(client *admin.Client, nodes []metadata.NodeID) error {
 	for _, id := range nodes {
 		if err := removeNode(client, string(id)); err != nil {
-			_, err = awaitStatus(client, adminTimeout, func(r *cluster.Report) string {
+			_, err = awaitStatus(client, adminTimeout, func(r *status.Report) string {
 				if _, err := findNode(r, string(id)); err != nil {
 					return ""
 				}
@@ -95,7 +97,7 @@ func removeNodes(client *cluster.AdminClient, nodes []cluster.NodeID) error {
 }
 
 // awaitDrained prints the progress until the nodes hold nothing and the merges have ended, and returns the latest status.
-func (c *clusterRemoveCmd) awaitDrained(client *cluster.AdminClient, nodes []cluster.NodeID) (*cluster.Report, error) {
+func (c *clusterRemoveCmd) awaitDrained(client *admin.Client, nodes []metadata.NodeID) (*status.Report, error) {
 	var shown, mark string
 	for deadline := time.Now().Add(c.Timeout); ; time.Sleep(removePollInterval) {
 		ctx, cancel := context.WithTimeout(context.Background(), adminTimeout)
@@ -126,9 +128,9 @@ func (c *clusterRemoveCmd) awaitDrained(client *cluster.AdminClient, nodes []clu
 }
 
 // undrainedNode returns one of some nodes that is up again.
-func undrainedNode(r *cluster.Report, nodes []cluster.NodeID) (cluster.NodeID, bool) {
+func undrainedNode(r *status.Report, nodes []metadata.NodeID) (metadata.NodeID, bool) {
 	for _, n := range r.Nodes {
-		if n.State == cluster.NodeUp && slices.Contains(nodes, n.ID) {
+		if n.State == metadata.NodeUp && slices.Contains(nodes, n.ID) {
 			return n.ID, true
 		}
 	}
@@ -136,10 +138,10 @@ func undrainedNode(r *cluster.Report, nodes []cluster.NodeID) (cluster.NodeID, b
 }
 
 // pendingDrain describes the work that precedes the removal of some nodes, or returns "".
-func pendingDrain(r *cluster.Report, nodes []cluster.NodeID) string {
+func pendingDrain(r *status.Report, nodes []metadata.NodeID) string {
 	if len(r.Merging) > 0 && r.Reshard != nil {
 		steady := *r.Reshard
-		steady.Estimate = &cluster.Estimate{Percent: steady.Estimate.Percent}
+		steady.Estimate = &status.Estimate{Percent: steady.Estimate.Percent}
 		return reshardLine(&steady)
 	}
 	for _, m := range r.Moves {
@@ -154,7 +156,7 @@ func pendingDrain(r *cluster.Report, nodes []cluster.NodeID) string {
 		for _, v := range g.Replicas {
 			switch {
 			case !slices.Contains(nodes, v.Node):
-			case g.Group != cluster.MetaGroup:
+			case g.Group != metadata.MetaGroup:
 				return fmt.Sprintf("node %s still has a replica of shard %d", shortID(v.Node), g.Group)
 			case v.Votes():
 				return fmt.Sprintf("node %s still votes in the meta group", shortID(v.Node))
@@ -165,7 +167,7 @@ func pendingDrain(r *cluster.Report, nodes []cluster.NodeID) string {
 }
 
 // progressMark returns a text that changes whenever the metadata does, or a copy advances.
-func progressMark(r *cluster.Report) string {
+func progressMark(r *status.Report) string {
 	copied := int64(0)
 	for _, m := range r.Migrations {
 		copied += m.Sent

@@ -9,7 +9,10 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 type clusterReshardCmd struct {
@@ -26,21 +29,21 @@ type reshardFlags struct {
 }
 
 func (c *clusterReshardCmd) Run() error {
-	var plan cluster.ReshardPlan
-	if err := c.call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: c.Count, Evict: c.Evict, DryRun: c.DryRun}, &plan); err != nil {
+	var planned plan.ReshardPlan
+	if err := c.call(http.MethodPost, "/v1/reshard", admin.ReshardRequest{Shards: c.Count, Evict: c.Evict, DryRun: c.DryRun}, &planned); err != nil {
 		return err
 	}
-	return c.follow(c.adminTarget, &plan, "reshard", "the slots are already divided equally among that many shards")
+	return c.follow(c.adminTarget, &planned, "reshard", "the slots are already divided equally among that many shards")
 }
 
 // follow prints the plan of a change that has been requested, and waits for its end if the flags ask for that. whyEmpty explains
 // an empty plan.
-func (c *reshardFlags) follow(target adminTarget, plan *cluster.ReshardPlan, change, whyEmpty string) error {
-	if len(plan.Nodes) == 0 {
+func (c *reshardFlags) follow(target adminTarget, planned *plan.ReshardPlan, change, whyEmpty string) error {
+	if len(planned.Nodes) == 0 {
 		fmt.Printf("Nothing to do: %s.\n", whyEmpty)
 		return nil
 	}
-	if err := printReshardPlan(os.Stdout, plan); err != nil {
+	if err := printReshardPlan(os.Stdout, planned); err != nil {
 		return err
 	}
 	switch {
@@ -53,10 +56,10 @@ func (c *reshardFlags) follow(target adminTarget, plan *cluster.ReshardPlan, cha
 	}
 	fmt.Println()
 	var complete bool
-	var shown cluster.ReshardReport
-	err := target.watch(func(r *cluster.Report) string {
+	var shown status.ReshardReport
+	err := target.watch(func(r *status.Report) string {
 		if r.Reshard == nil {
-			complete = hasCompleted(r, plan)
+			complete = hasCompleted(r, planned)
 			return ""
 		}
 		if now := r.Reshard; now.State != shown.State || now.Moved != shown.Moved || now.Trouble != shown.Trouble {
@@ -73,39 +76,39 @@ func (c *reshardFlags) follow(target adminTarget, plan *cluster.ReshardPlan, cha
 }
 
 // hasCompleted reports whether the targets of a plan own its slots, and the shards that it removes are gone.
-func hasCompleted(r *cluster.Report, plan *cluster.ReshardPlan) bool {
-	if slices.ContainsFunc(r.Groups, func(g cluster.GroupReport) bool { return slices.Contains(plan.Remove, g.Group) }) {
+func hasCompleted(r *status.Report, planned *plan.ReshardPlan) bool {
+	if slices.ContainsFunc(r.Groups, func(g status.GroupReport) bool { return slices.Contains(planned.Remove, g.Group) }) {
 		return false
 	}
-	for _, t := range plan.Transfers {
-		if !hasSlots(r, plan.Databases.First(), t.To, t.Slots) {
+	for _, t := range planned.Transfers {
+		if !hasSlots(r, planned.Databases.First(), t.To, t.Slots) {
 			return false
 		}
 	}
 	return true
 }
 
-func printReshardPlan(w io.Writer, plan *cluster.ReshardPlan) error {
+func printReshardPlan(w io.Writer, planned *plan.ReshardPlan) error {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
-	for _, s := range plan.Add {
+	for _, s := range planned.Add {
 		p("add shard %d on %s\n", s.Shard, strings.Join(s.Nodes, ", "))
 	}
-	for _, x := range plan.Transfers {
-		p("migrate slots %s from shard %d to shard %d: about %s\n", formatSlotsOf(plan.Databases, x.Slots), x.From, x.To, formatSize(x.Bytes))
+	for _, x := range planned.Transfers {
+		p("migrate slots %s from shard %d to shard %d: about %s\n", formatSlotsOf(planned.Databases, x.Slots), x.From, x.To, formatSize(x.Bytes))
 	}
-	for _, id := range plan.Remove {
+	for _, id := range planned.Remove {
 		p("remove shard %d\n", id)
 	}
 	p("\nNODE\tCLIENTS\tDATA NOW\tAFTERWARDS\tCAPACITY\n")
-	for _, n := range plan.Nodes {
+	for _, n := range planned.Nodes {
 		p("%s\t%s\t%s\t%s\t%s\n", shortID(n.Node), n.Client, formatSize(n.Before), formatSize(n.After), formatCapacity(n.Capacity))
 	}
 	return t.Flush()
 }
 
 // formatSlotsOf describes slots of some databases. An empty set stands for all.
-func formatSlotsOf(databases cluster.DatabaseSet, slots []cluster.Range) string {
+func formatSlotsOf(databases metadata.DatabaseSet, slots []metadata.Range) string {
 	if databases.IsZero() {
 		return formatRanges(slots)
 	}
@@ -120,7 +123,7 @@ func formatCapacity(bytes int64) string {
 }
 
 // reshardLine describes the progress of a reshard.
-func reshardLine(r *cluster.ReshardReport) string {
+func reshardLine(r *status.ReshardReport) string {
 	goal := fmt.Sprintf("reshard to %d", r.Shards)
 	if !r.Databases.IsZero() || r.Automatic {
 		goal = strings.TrimPrefix(r.Goal, "a ")
@@ -133,7 +136,7 @@ func reshardLine(r *cluster.ReshardReport) string {
 }
 
 // formatSpace returns the size of a node's data and its capacity: in memory if that is the fuller one, and otherwise on disk.
-func formatSpace(s *cluster.NodeSpace) string {
+func formatSpace(s *status.NodeSpace) string {
 	share := func(used, capacity int64) float64 { return float64(used) / float64(max(capacity, 1)) }
 	switch {
 	case s == nil:
@@ -147,7 +150,7 @@ func formatSpace(s *cluster.NodeSpace) string {
 }
 
 // formatLoads returns a table of the keys, the size and the request rate of each shard, or "" if none is known.
-func formatLoads(groups []cluster.GroupReport) string {
+func formatLoads(groups []status.GroupReport) string {
 	var rows strings.Builder
 	for _, g := range groups {
 		if l := g.Load; l != nil {

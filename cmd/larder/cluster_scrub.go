@@ -7,7 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 type clusterScrubCmd struct {
@@ -31,7 +33,7 @@ func (c *clusterScrubCmd) Run() error {
 	}
 	ctx, cancel := interruptible()
 	defer cancel()
-	var started cluster.ScrubStarted
+	var started admin.ScrubStarted
 	if err := client.Call(ctx, http.MethodPost, "/v1/scrub", nil, &started); err != nil {
 		return err
 	}
@@ -39,18 +41,18 @@ func (c *clusterScrubCmd) Run() error {
 	if c.NoWait {
 		return skippedError(started.Skipped)
 	}
-	var r cluster.Report
+	var r status.Report
 	for polls := 0; polls < 2; polls++ { // a status in which the scrub has just ended may lack the last results
 		select {
 		case <-time.After(scrubPollInterval):
 		case <-ctx.Done():
 			return errors.New("the scrub continues on the cluster; see larder cluster status for its results")
 		}
-		r = cluster.Report{}
+		r = status.Report{}
 		if err := client.Call(ctx, http.MethodGet, "/v1/status", nil, &r); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(r.Nodes, func(n cluster.NodeReport) bool { return n.Scrub != nil && n.Scrub.Requested }) {
+		if slices.ContainsFunc(r.Nodes, func(n status.NodeReport) bool { return n.Scrub != nil && n.Scrub.Requested }) {
 			polls = -1
 		}
 	}
@@ -61,7 +63,7 @@ func (c *clusterScrubCmd) Run() error {
 }
 
 // scrubError returns nil if a requested scrub was complete and has found no damage. skipped lists the nodes that did not start it.
-func scrubError(nodes []cluster.NodeReport, skipped []cluster.NodeID) (err error) {
+func scrubError(nodes []status.NodeReport, skipped []metadata.NodeID) (err error) {
 	for _, n := range nodes {
 		switch s := n.Scrub; {
 		case s == nil || hasRestarted(s):
@@ -80,12 +82,12 @@ func scrubError(nodes []cluster.NodeReport, skipped []cluster.NodeID) (err error
 }
 
 // hasRestarted reports whether a node has forgotten the request, and continues the scrub at the scheduled pace.
-func hasRestarted(s *cluster.ScrubStatus) bool {
+func hasRestarted(s *status.ScrubStatus) bool {
 	return s.Running && s.Problem == "" && s.UncomparedShards == 0
 }
 
 // skippedError returns an error that lists the nodes, or nil if there are none.
-func skippedError(nodes []cluster.NodeID) (err error) {
+func skippedError(nodes []metadata.NodeID) (err error) {
 	for _, id := range nodes {
 		err = errors.Join(err, fmt.Errorf("node %s is not scrubbed: it is down, has restarted, or runs a release before 0.5.0", shortID(id)))
 	}
@@ -94,7 +96,7 @@ func skippedError(nodes []cluster.NodeID) (err error) {
 
 // scrubLines summarizes the last scrub of the nodes that answer, and lists their problems. It returns nothing before the
 // first scrub.
-func scrubLines(r *cluster.Report, now time.Time) (lines []string) {
+func scrubLines(r *status.Report, now time.Time) (lines []string) {
 	var verified, compared []int64
 	state := ""
 	for _, n := range r.Nodes {

@@ -10,11 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 func TestSlotRanges(t *testing.T) {
-	want := []cluster.Range{{From: 0, To: 99}, {From: 200, To: 200}, {From: 300, To: 16383}}
+	want := []metadata.Range{{From: 0, To: 99}, {From: 200, To: 200}, {From: 300, To: 16383}}
 	got, err := parseRanges("0-99,200,300-16383")
 	if err != nil || !reflect.DeepEqual(got, want) || formatRanges(got) != "0-99,200,300-16383" {
 		t.Errorf("%v %v", err, got)
@@ -41,15 +43,15 @@ func TestAdminAddress(t *testing.T) {
 
 func TestReportIsReadable(t *testing.T) {
 	var out strings.Builder
-	err := printReport(&out, &cluster.Report{
+	err := printReport(&out, &status.Report{
 		ClusterID: "cc", Epoch: 3, ReplicationFactor: 3,
-		Nodes: []cluster.NodeReport{{Node: cluster.Node{ID: "aaaaaaaaaaaa", Client: "h:1", Release: "1.2.3", State: cluster.NodeUp}, Answers: true, Replicas: 1, Leads: 1}},
-		Groups: []cluster.GroupReport{
-			{Group: 0, Term: 2, Replicas: []cluster.ReplicaReport{{Node: "aaaaaaaaaaaa", Role: "leader", Wanted: true}}},
-			{Group: 1, Slots: []cluster.Range{{From: 0, To: 9}}, Replicas: []cluster.ReplicaReport{{Node: "bbbbbbbbbbbb", Role: "voter", Lag: 7, Copy: &cluster.Estimate{Percent: 40, Remaining: 90}}}},
+		Nodes: []status.NodeReport{{Node: metadata.Node{ID: "aaaaaaaaaaaa", Client: "h:1", Release: "1.2.3", State: metadata.NodeUp}, Answers: true, Replicas: 1, Leads: 1}},
+		Groups: []status.GroupReport{
+			{Group: 0, Term: 2, Replicas: []status.ReplicaReport{{Node: "aaaaaaaaaaaa", Role: "leader", Wanted: true}}},
+			{Group: 1, Slots: []metadata.Range{{From: 0, To: 9}}, Replicas: []status.ReplicaReport{{Node: "bbbbbbbbbbbb", Role: "voter", Lag: 7, Copy: &status.Estimate{Percent: 40, Remaining: 90}}}},
 		},
-		Moves:      []cluster.MoveReport{{Move: cluster.Move{ID: 5, Shard: 1, To: "bbbbbbbbbbbb"}, Step: "adds the new replica"}},
-		Migrations: []cluster.MigrationReport{{Migration: cluster.Migration{ID: 6, From: 1, To: 2, State: cluster.MigrationCopying, Paused: true}, Sent: 1500000, Trouble: "shard 2 has 1 of 3 voters"}},
+		Moves:      []status.MoveReport{{Move: metadata.Move{ID: 5, Shard: 1, To: "bbbbbbbbbbbb"}, Step: "adds the new replica"}},
+		Migrations: []status.MigrationReport{{Migration: metadata.Migration{ID: 6, From: 1, To: 2, State: metadata.MigrationCopying, Paused: true}, Sent: 1500000, Trouble: "shard 2 has 1 of 3 voters"}},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -65,11 +67,11 @@ func TestReportIsReadable(t *testing.T) {
 }
 
 func TestWaitSaysWhatLacks(t *testing.T) {
-	leader := cluster.ReplicaReport{Node: "a", Role: "leader", Answers: true}
-	other := cluster.ReplicaReport{Node: "c", Role: "voter", Answers: true}
-	r := cluster.Report{Groups: []cluster.GroupReport{
-		{Leader: "a", Voters: 3, Replicas: []cluster.ReplicaReport{leader, other, other}},
-		{Group: 1, Leader: "a", Voters: 3, Replicas: []cluster.ReplicaReport{leader, other, {Node: "b", Role: "voter"}, {Node: "d", Role: "learner", Answers: true}}},
+	leader := status.ReplicaReport{Node: "a", Role: "leader", Answers: true}
+	other := status.ReplicaReport{Node: "c", Role: "voter", Answers: true}
+	r := status.Report{Groups: []status.GroupReport{
+		{Leader: "a", Voters: 3, Replicas: []status.ReplicaReport{leader, other, other}},
+		{Group: 1, Leader: "a", Voters: 3, Replicas: []status.ReplicaReport{leader, other, {Node: "b", Role: "voter"}, {Node: "d", Role: "learner", Answers: true}}},
 	}}
 	for want, c := range map[string]clusterWaitCmd{
 		"shard 1 has 3 voters, of which 2 respond": {Voters: 3},
@@ -81,16 +83,16 @@ func TestWaitSaysWhatLacks(t *testing.T) {
 		}
 	}
 	r.Settled = true
-	voter := cluster.ReplicaReport{Node: "bbbbbbbbbb", Role: "voter"}
-	for want, v := range map[string]func(v *cluster.ReplicaReport){
-		"the voter of shard 1 on node bbbbbbbb does not answer":             func(*cluster.ReplicaReport) {},
-		"the voter of shard 1 on node bbbbbbbb lacks over 1000 entries":     func(v *cluster.ReplicaReport) { v.Answers, v.Lag = true, 2000 },
-		"the voter of shard 1 on node bbbbbbbb has not applied its log yet": func(v *cluster.ReplicaReport) { v.Answers, v.Behind = true, true },
-		"": func(v *cluster.ReplicaReport) { v.Answers, v.Lag = true, 7 },
+	voter := status.ReplicaReport{Node: "bbbbbbbbbb", Role: "voter"}
+	for want, v := range map[string]func(v *status.ReplicaReport){
+		"the voter of shard 1 on node bbbbbbbb does not answer":             func(*status.ReplicaReport) {},
+		"the voter of shard 1 on node bbbbbbbb lacks over 1000 entries":     func(v *status.ReplicaReport) { v.Answers, v.Lag = true, 2000 },
+		"the voter of shard 1 on node bbbbbbbb has not applied its log yet": func(v *status.ReplicaReport) { v.Answers, v.Behind = true, true },
+		"": func(v *status.ReplicaReport) { v.Answers, v.Lag = true, 7 },
 	} {
 		one := voter
 		v(&one)
-		r.Groups[1].Replicas = []cluster.ReplicaReport{leader, other, one}
+		r.Groups[1].Replicas = []status.ReplicaReport{leader, other, one}
 		if got := (&clusterWaitCmd{Voters: 1, Settled: true}).unmetCondition(&r); got != want {
 			t.Errorf("%q, not %q", got, want)
 		}
@@ -100,7 +102,7 @@ func TestWaitSaysWhatLacks(t *testing.T) {
 	if got := (&clusterWaitCmd{Voters: 1, Settled: true}).unmetCondition(&r); got != oneDisk {
 		t.Errorf("got %q, want %q", got, oneDisk)
 	}
-	r.Groups[1].Replicas = []cluster.ReplicaReport{leader, voter, voter} // the leader has not stepped down yet
+	r.Groups[1].Replicas = []status.ReplicaReport{leader, voter, voter} // the leader has not stepped down yet
 	if got, want := (&clusterWaitCmd{Voters: 1}).unmetCondition(&r), "shard 1 has 3 voters, of which 1 respond"; got != want {
 		t.Errorf("%q, not %q", got, want)
 	}
@@ -113,15 +115,15 @@ func TestWaitSaysWhatLacks(t *testing.T) {
 // TestWatchTellsACancellation: the migration or the move has ended by the time the API is asked, and the slots are with the
 // target or not, or the replica.
 func TestWatchTellsACancellation(t *testing.T) {
-	var owned []cluster.Range
-	var holds cluster.ReplicaReport
+	var owned []metadata.Range
+	var holds status.ReplicaReport
 	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var out any = cluster.Accepted{ID: 7}
+		var out any = admin.Accepted{ID: 7}
 		if r.Method == http.MethodGet {
-			replicas := []cluster.ReplicaReport{{Node: "from", Wanted: true}, holds}
-			out = cluster.Report{
-				Nodes:  []cluster.NodeReport{{Node: cluster.Node{ID: "from"}}, {Node: cluster.Node{ID: "target", Client: "there:1"}}},
-				Groups: []cluster.GroupReport{{Group: 0}, {Group: 1, Replicas: replicas}, {Group: 2, Slots: owned}},
+			replicas := []status.ReplicaReport{{Node: "from", Wanted: true}, holds}
+			out = status.Report{
+				Nodes:  []status.NodeReport{{Node: metadata.Node{ID: "from"}}, {Node: metadata.Node{ID: "target", Client: "there:1"}}},
+				Groups: []status.GroupReport{{Group: 0}, {Group: 1, Replicas: replicas}, {Group: 2, Slots: owned}},
 			}
 		}
 		if err := json.NewEncoder(w).Encode(out); err != nil {
@@ -130,23 +132,23 @@ func TestWatchTellsACancellation(t *testing.T) {
 	}))
 	defer api.Close()
 	c := clusterMigrateCmd{adminTarget: adminTarget{Admin: api.Listener.Addr().String()}, From: 1, To: 2, Slots: "0-9,20", Watch: true}
-	for _, owned = range [][]cluster.Range{{{From: 0, To: 20}}, {{From: 0, To: 9}, {From: 20, To: 99}}} {
+	for _, owned = range [][]metadata.Range{{{From: 0, To: 20}}, {{From: 0, To: 9}, {From: 20, To: 99}}} {
 		if err := c.Run(); err != nil {
 			t.Errorf("%v: %v", owned, err)
 		}
 	}
-	for _, owned = range [][]cluster.Range{nil, {{From: 0, To: 9}}, {{From: 1, To: 99}}} {
+	for _, owned = range [][]metadata.Range{nil, {{From: 0, To: 9}}, {{From: 1, To: 99}}} {
 		if err := c.Run(); err == nil || !strings.Contains(err.Error(), "migration 7 was canceled") {
 			t.Errorf("%v: %v", owned, err)
 		}
 	}
 	for _, to := range []string{"target", "tar", "there:1"} {
 		move := clusterMoveCmd{adminTarget: c.adminTarget, Shard: 1, From: "elsewhere", To: to, Watch: true}
-		holds = cluster.ReplicaReport{Node: "target", Wanted: true}
+		holds = status.ReplicaReport{Node: "target", Wanted: true}
 		if err := move.Run(); err != nil {
 			t.Error(err)
 		}
-		for _, holds = range []cluster.ReplicaReport{{Node: "target"}, {Node: "other", Wanted: true}} {
+		for _, holds = range []status.ReplicaReport{{Node: "target"}, {Node: "other", Wanted: true}} {
 			if err := move.Run(); err == nil || !strings.Contains(err.Error(), "move 7 was canceled") {
 				t.Errorf("%+v: %v", holds, err)
 			}

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/cmd/internal/transfer"
 	"github.com/larder-db/larder/server"
 )
@@ -33,10 +33,10 @@ func exitCode(err error) int {
 	if e, ok := errors.AsType[exitError](err); ok {
 		return e.code
 	}
-	if errors.Is(err, cluster.ErrRemoved) {
+	if errors.Is(err, metadata.ErrRemoved) {
 		return server.ExitRemoved
 	}
-	if errors.Is(err, cluster.ErrAlreadyRunning) {
+	if errors.Is(err, metadata.ErrAlreadyRunning) {
 		return server.ExitCopy
 	}
 	return 1

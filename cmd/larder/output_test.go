@@ -6,15 +6,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 func TestStatusShowsANodeThatDoesNotAnswerAsDown(t *testing.T) {
 	var out strings.Builder
-	err := printReport(&out, &cluster.Report{Nodes: []cluster.NodeReport{
-		{Node: cluster.Node{Client: "a:1", State: cluster.NodeUp}, Answers: true},
-		{Node: cluster.Node{Client: "b:1", State: cluster.NodeUp}},
-		{Node: cluster.Node{Client: "c:1", State: cluster.NodeGone}},
+	err := printReport(&out, &status.Report{Nodes: []status.NodeReport{
+		{Node: metadata.Node{Client: "a:1", State: metadata.NodeUp}, Answers: true},
+		{Node: metadata.Node{Client: "b:1", State: metadata.NodeUp}},
+		{Node: metadata.Node{Client: "c:1", State: metadata.NodeGone}},
 	}})
 	if want := regexp.MustCompile(`a:1 +- +up +yes.*\n.*b:1 +- +down +no.*\n.*c:1 +- +gone +no`); err != nil || !want.MatchString(out.String()) {
 		t.Errorf("got %v, want the states up, down and gone:\n%s", err, out.String())

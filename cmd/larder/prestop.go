@@ -8,7 +8,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/cmd/internal/prestop"
 	"github.com/larder-db/larder/server/datadir"
 )
@@ -99,14 +100,14 @@ func (c *preStopCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	admin := cluster.LocalAdminClient(c.Dir)
-	if !known || admin == nil {
+	adminClient := admin.LocalClient(c.Dir)
+	if !known || adminClient == nil {
 		log.Warn("not waiting: the server has not started, or its admin-port is disabled")
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
 	defer cancel()
-	return prestop.Run(ctx, prestop.Options{Pod: c.Pod, Node: cluster.NodeID(id.Node), Admin: admin, Kubernetes: c.api(), Log: log})
+	return prestop.Run(ctx, prestop.Options{Pod: c.Pod, Node: metadata.NodeID(id.Node), Admin: adminClient, Kubernetes: c.api(), Log: log})
 }
 
 // preDeleteCmd is the pre-delete hook of the Helm chart.

@@ -5,11 +5,11 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 // RandomMove picks a random source node that has a replica of the shard, and a random target node that has none.
-func RandomMove(r *cluster.Report, shard uint32, rng *rand.Rand) (from, to string, err error) {
+func RandomMove(r *status.Report, shard uint32, rng *rand.Rand) (from, to string, err error) {
 	var have, others []string
 	for _, g := range r.Groups {
 		for _, replica := range g.Replicas {

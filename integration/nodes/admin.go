@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 func (c *Cluster) cli() CLI { return CLI{Program: c.options.Binary, AdminToken: adminToken} }
@@ -17,7 +17,7 @@ func (c *Cluster) RunCLI(timeout time.Duration, args ...string) (string, error) 
 }
 
 // Status returns the cluster's status as reported by one node.
-func (c *Cluster) Status(timeout time.Duration, via *Node) (cluster.Report, error) {
+func (c *Cluster) Status(timeout time.Duration, via *Node) (status.Report, error) {
 	return c.cli().Status(timeout, via.Addr())
 }
 
@@ -41,7 +41,7 @@ func (c *Cluster) AwaitHealthy() error {
 }
 
 // CheckReplicas returns an error if a voter does not answer, or a replica is damaged.
-func CheckReplicas(r *cluster.Report) error {
+func CheckReplicas(r *status.Report) error {
 	for _, g := range r.Groups {
 		for _, v := range g.Replicas {
 			if v.Votes() && !v.Answers {

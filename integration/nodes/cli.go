@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 // CLI runs the subcommands of a larder binary, outside the nodes' namespaces.
@@ -32,7 +32,7 @@ func (c CLI) Run(timeout time.Duration, args ...string) (string, error) {
 }
 
 // Status returns the cluster's status as the node at addr reports it.
-func (c CLI) Status(timeout time.Duration, addr string) (r cluster.Report, err error) {
+func (c CLI) Status(timeout time.Duration, addr string) (r status.Report, err error) {
 	text, err := c.Run(timeout, "cluster", "status", "--json", "--addr", addr)
 	if err == nil {
 		err = json.Unmarshal([]byte(text), &r)

@@ -8,7 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -79,7 +80,7 @@ func TestNodeTakesTheAddressOfAMemberThatIsDown(t *testing.T) {
 		moved[0].Start()
 		r.expectMovedKeys("before")
 		r.await("the absent node is gone", func() bool {
-			return slices.ContainsFunc(r.status().Nodes, func(n cluster.NodeReport) bool { return n.State == cluster.NodeGone })
+			return slices.ContainsFunc(r.status().Nodes, func(n status.NodeReport) bool { return n.State == metadata.NodeGone })
 		})
 		time.Sleep(10 * time.Second)
 		r.setMovedKeys("after")

@@ -11,7 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -58,30 +61,30 @@ func TestAutoBalanceMovesBusyDatabases(t *testing.T) {
 			t.Fatalf("without consent, there are %d shards, and the advice %q", len(s.Groups)-1, s.Balance.Advice)
 		}
 
-		r.call(http.MethodPost, "/v1/auto-balance", cluster.AutoBalanceRequest{Mode: "on", Databases: true}, nil)
+		r.call(http.MethodPost, "/v1/auto-balance", admin.AutoBalanceRequest{Mode: "on", Databases: true}, nil)
 		time.Sleep(150 * time.Second)
 		rested := r.awaitBalance()
 		time.Sleep(time.Minute)
-		status := r.status()
-		if status.Epoch != rested.Epoch || len(status.Groups) != 4 {
-			t.Errorf("%d shards, and the epoch has gone from %d to %d under a steady load", len(status.Groups)-1, rested.Epoch, status.Epoch)
+		report := r.status()
+		if report.Epoch != rested.Epoch || len(report.Groups) != 4 {
+			t.Errorf("%d shards, and the epoch has gone from %d to %d under a steady load", len(report.Groups)-1, rested.Epoch, report.Epoch)
 		}
-		for _, n := range status.Nodes {
+		for _, n := range report.Nodes {
 			if n.Share.Load < 0.75/6 || n.Share.Load > 1.25/6 {
 				t.Errorf("node %s has %.2f of the load, want a sixth", n.Client, n.Share.Load)
 			}
 		}
 
-		r.call(http.MethodPost, "/v1/auto-balance", cluster.AutoBalanceRequest{Mode: "off"}, nil)
-		var leaving cluster.DrainRequest
+		r.call(http.MethodPost, "/v1/auto-balance", admin.AutoBalanceRequest{Mode: "off"}, nil)
+		var leaving admin.DrainRequest
 		for _, n := range all[3:] {
 			leaving.Nodes = append(leaving.Nodes, n.addr(clientPort))
 		}
 		r.call(http.MethodPost, "/v1/drain", leaving, nil)
-		status = r.awaitBalance()
-		holds := func(n cluster.NodeReport) bool { return n.State == cluster.NodeDraining && n.Replicas > 0 }
-		if len(status.Groups) != 2 || slices.ContainsFunc(status.Nodes, holds) {
-			t.Errorf("after the drain, there are %d shards on the nodes %+v", len(status.Groups)-1, status.Nodes)
+		report = r.awaitBalance()
+		holds := func(n status.NodeReport) bool { return n.State == metadata.NodeDraining && n.Replicas > 0 }
+		if len(report.Groups) != 2 || slices.ContainsFunc(report.Nodes, holds) {
+			t.Errorf("after the drain, there are %d shards on the nodes %+v", len(report.Groups)-1, report.Nodes)
 		}
 	})
 }
@@ -107,8 +110,8 @@ func TestRequestsTieDatabasesTogether(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		r.kill()
 		r.start()
-		r.call(http.MethodPost, "/v1/auto-balance", cluster.AutoBalanceRequest{Mode: "on", Databases: true}, nil)
-		var want []cluster.DatabaseSet
+		r.call(http.MethodPost, "/v1/auto-balance", admin.AutoBalanceRequest{Mode: "on", Databases: true}, nil)
+		var want []metadata.DatabaseSet
 		for db := 1; db < 12; db += 2 {
 			want = append(want, keyspace.DatabasesOf(db, db+1))
 		}
@@ -124,7 +127,7 @@ func TestAutoBalanceChecksTheTraffic(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 1, "--auto-balance-after", "5")
 		r.start()
-		r.call(http.MethodPost, "/v1/auto-balance", cluster.AutoBalanceRequest{Mode: "on", Databases: true}, nil)
+		r.call(http.MethodPost, "/v1/auto-balance", admin.AutoBalanceRequest{Mode: "on", Databases: true}, nil)
 		send := r.Members[0].session(t)
 		writes := slices.Repeat([]string{"SET a 1"}, 100)
 		for range 120 {
@@ -132,9 +135,9 @@ func TestAutoBalanceChecksTheTraffic(t *testing.T) {
 			wantText(t, "the transaction", send("MULTI", "FLUSHALL", "EXEC"), "OK")
 			time.Sleep(500 * time.Millisecond)
 		}
-		var events []cluster.Event
+		var events []control.Event
 		r.call(http.MethodGet, "/v1/events", nil, &events)
-		if !slices.ContainsFunc(events, func(e cluster.Event) bool { return e.Kind == "balance" && strings.Contains(e.Details, "FLUSHALL") }) {
+		if !slices.ContainsFunc(events, func(e control.Event) bool { return e.Kind == "balance" && strings.Contains(e.Details, "FLUSHALL") }) {
 			t.Errorf("no event gives the reason: %+v", events)
 		}
 	})

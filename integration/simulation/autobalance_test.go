@@ -8,36 +8,40 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // awaitBalance waits until the run has ended, and returns the status.
-func (r *region) awaitBalance() (status cluster.Report) {
+func (r *region) awaitBalance() (report status.Report) {
 	r.t.Helper()
 	r.await("auto-balance is running", func() bool {
 		time.Sleep(time.Second)
 		var err error
-		status, err = r.Members[0].status()
-		return err == nil && status.Settled
+		report, err = r.Members[0].status()
+		return err == nil && report.Settled
 	})
-	return status
+	return report
 }
 
 // expectEvenShares checks that each node that is up leads one shard, and has about its share of the data.
 func (r *region) expectEvenShares(nodes int) {
 	r.t.Helper()
-	var status cluster.Report
+	var report status.Report
 	r.await("the leaders are not spread", func() bool {
-		status = r.awaitBalance()
-		return !slices.ContainsFunc(status.Nodes, func(n cluster.NodeReport) bool { return n.State == cluster.NodeUp && n.Leads != 1 })
+		report = r.awaitBalance()
+		return !slices.ContainsFunc(report.Nodes, func(n status.NodeReport) bool { return n.State == metadata.NodeUp && n.Leads != 1 })
 	})
-	if len(status.Groups) != nodes+1 {
-		r.t.Fatalf("%d shards on %d nodes", len(status.Groups)-1, nodes)
+	if len(report.Groups) != nodes+1 {
+		r.t.Fatalf("%d shards on %d nodes", len(report.Groups)-1, nodes)
 	}
-	for _, n := range status.Nodes {
-		if n.State == cluster.NodeUp && n.Replicas != 3 {
+	for _, n := range report.Nodes {
+		if n.State == metadata.NodeUp && n.Replicas != 3 {
 			r.t.Errorf("node %s has %d replicas", n.Client, n.Replicas)
 		}
 	}
@@ -58,8 +62,8 @@ func TestAutoBalanceGrowsAndShrinks(t *testing.T) {
 				r.Members, r.reshards = all[:3], true
 				r.start()
 				if name == "plain clients" {
-					r.call(http.MethodPost, "/v1/placement/spread", cluster.SpreadDatabasesRequest{
-						PlacementRequest: cluster.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}, Shards: 2}, nil)
+					r.call(http.MethodPost, "/v1/placement/spread", admin.SpreadDatabasesRequest{
+						PlacementRequest: admin.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}, Shards: 2}, nil)
 				}
 				r.expectEvenShares(3)
 				if name == "full cache" {
@@ -82,7 +86,7 @@ func TestAutoBalanceGrowsAndShrinks(t *testing.T) {
 				}
 
 				for _, n := range all[3:] {
-					r.call(http.MethodPost, cluster.NodePath(n.addr(clientPort), "/drain"), nil, nil)
+					r.call(http.MethodPost, admin.NodePath(n.addr(clientPort), "/drain"), nil, nil)
 				}
 				if name == "full cache" { // the shards may stay, because auto-balance evicts nothing
 					r.awaitBalance()
@@ -93,7 +97,7 @@ func TestAutoBalanceGrowsAndShrinks(t *testing.T) {
 					}
 				}
 				for _, n := range r.status().Nodes {
-					if n.State == cluster.NodeDraining && n.Replicas > 0 {
+					if n.State == metadata.NodeDraining && n.Replicas > 0 {
 						t.Errorf("node %s still has %d replicas", n.Client, n.Replicas)
 					}
 				}
@@ -110,7 +114,7 @@ func TestAutoBalanceSpreadsBusySlotsAndRests(t *testing.T) {
 		r.expectEvenShares(3)
 		var busy []string
 		for i := 0; len(busy) < 30; i++ {
-			if key := fmt.Sprintf("{tenant%d}:state", i); keyspace.Slot([]byte(key)) < cluster.Slots/3 {
+			if key := fmt.Sprintf("{tenant%d}:state", i); keyspace.Slot([]byte(key)) < metadata.Slots/3 {
 				busy = append(busy, key)
 			}
 		}
@@ -139,14 +143,14 @@ func TestAutoBalanceSpreadsBusySlotsAndRests(t *testing.T) {
 				t.Errorf("node %s has %.2f of the load", n.Client, n.Share.Load)
 			}
 		}
-		var slots []cluster.BusySlot
+		var slots []plan.BusySlot
 		r.call(http.MethodGet, "/v1/busy-slots", nil, &slots)
 		if len(slots) == 0 || !strings.HasPrefix(slots[0].Tag, "tenant") {
 			t.Errorf("the busiest slots are %+v", slots)
 		}
-		var events []cluster.Event
+		var events []control.Event
 		r.call(http.MethodGet, "/v1/events", nil, &events)
-		if !slices.ContainsFunc(events, func(e cluster.Event) bool { return e.Kind == "balance" && strings.Contains(e.Details, "busier") }) {
+		if !slices.ContainsFunc(events, func(e control.Event) bool { return e.Kind == "balance" && strings.Contains(e.Details, "busier") }) {
 			t.Errorf("no event gives the reason: %+v", events)
 		}
 	})
@@ -162,7 +166,7 @@ func TestAutoBalanceRelievesSmallNode(t *testing.T) {
 		if verdict := r.status().Verdict; accepted >= 12<<20 || !strings.Contains(verdict, "is full, so writes to its shards") {
 			t.Fatalf("after %d bytes: %s", accepted, verdict)
 		}
-		r.call(http.MethodPost, "/v1/auto-balance", cluster.AutoBalanceRequest{Mode: "on"}, nil)
+		r.call(http.MethodPost, "/v1/auto-balance", admin.AutoBalanceRequest{Mode: "on"}, nil)
 		var used, capacity, fullest float64
 		for _, n := range r.awaitBalance().Nodes {
 			used += float64(n.Space.Used.Disk)

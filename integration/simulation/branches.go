@@ -12,7 +12,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 // The feature branches recovers shards in ways that lose acknowledged writes, which the workloads would reject. It therefore has a cluster
@@ -89,15 +90,15 @@ func (b *branching) running() *Node {
 // awaitReplicas waits until all nodes are up, and each shard has two replicas with the same entries.
 func (b *branching) awaitReplicas() error {
 	return eventually("the shards lack replicas", func() error {
-		status, err := b.running().status()
+		report, err := b.running().status()
 		if err != nil {
 			return err
 		}
-		isAway := func(n cluster.NodeReport) bool { return !n.Answers || n.State != cluster.NodeUp }
-		if !status.Settled || len(status.Nodes) < branchingNodes || slices.ContainsFunc(status.Nodes, isAway) || status.Groups[0].Voters < branchingNodes {
-			return errors.New(status.Verdict)
+		isAway := func(n status.NodeReport) bool { return !n.Answers || n.State != metadata.NodeUp }
+		if !report.Settled || len(report.Nodes) < branchingNodes || slices.ContainsFunc(report.Nodes, isAway) || report.Groups[0].Voters < branchingNodes {
+			return errors.New(report.Verdict)
 		}
-		for _, g := range status.Groups[1:] {
+		for _, g := range report.Groups[1:] {
 			if len(g.Replicas) != 2 || g.Leader == "" || g.Replicas[0].Applied != g.Replicas[1].Applied {
 				return fmt.Errorf("shard %d has %+v", g.Group, g.Replicas)
 			}
@@ -266,22 +267,22 @@ func (b *branching) recoverShard() error {
 	if err := errors.Join(b.awaitArchive(), b.awaitReplicas()); err != nil {
 		return err
 	}
-	status, err := b.running().status()
+	report, err := b.running().status()
 	if err != nil {
 		return err
 	}
-	shard, source := b.rng.IntN(branchingShards), pick(b.rng, cluster.FromSurvivor, cluster.FromSurvivor, cluster.FromBackup, cluster.FromNothing)
+	shard, source := b.rng.IntN(branchingShards), pick(b.rng, metadata.FromSurvivor, metadata.FromSurvivor, metadata.FromBackup, metadata.FromNothing)
 	var voter, learner *Node
-	for _, r := range status.Groups[shard+1].Replicas {
-		i := slices.IndexFunc(status.Nodes, func(n cluster.NodeReport) bool { return n.ID == r.Node })
-		if n := b.Members[b.NodeIndex(status.Nodes[i].Client)]; r.Votes() {
+	for _, r := range report.Groups[shard+1].Replicas {
+		i := slices.IndexFunc(report.Nodes, func(n status.NodeReport) bool { return n.ID == r.Node })
+		if n := b.Members[b.NodeIndex(report.Nodes[i].Client)]; r.Votes() {
 			voter = n
 		} else {
 			learner = n
 		}
 	}
-	if source == cluster.FromSurvivor {
-		if err := b.writeWithout(learner, shard, &status); err != nil {
+	if source == metadata.FromSurvivor {
+		if err := b.writeWithout(learner, shard, &report); err != nil {
 			return err
 		}
 	}
@@ -290,8 +291,8 @@ func (b *branching) recoverShard() error {
 	b.noteTime()
 
 	// The node may be the voter of the other shard too, whose learner has all its writes.
-	named := cluster.RecoverRequest{Shards: []uint32{uint32(shard + 1)}, FromBackup: source == cluster.FromBackup, Empty: source == cluster.FromNothing}
-	for _, q := range []cluster.RecoverRequest{named, {All: true}} {
+	named := status.RecoverRequest{Shards: []uint32{uint32(shard + 1)}, FromBackup: source == metadata.FromBackup, Empty: source == metadata.FromNothing}
+	for _, q := range []status.RecoverRequest{named, {All: true}} {
 		q.AcceptDataLoss = true
 		if err := eventually("the recovery is refused", func() error { _, err := b.running().recoverShards(q); return err }); err != nil {
 			return err
@@ -300,7 +301,7 @@ func (b *branching) recoverShard() error {
 	if err := b.running().awaitRecoveries(); err != nil {
 		return err
 	}
-	if source == cluster.FromNothing {
+	if source == metadata.FromNothing {
 		b.writes[shard] = append(b.writes[shard], branchingWrite{acked: time.Now()})
 	}
 	voter.Start()
@@ -311,14 +312,14 @@ func (b *branching) recoverShard() error {
 }
 
 // writeWithout stops the learner of a shard, and has writes archived that it lacks. They do not survive.
-func (b *branching) writeWithout(learner *Node, shard int, status *cluster.Report) error {
+func (b *branching) writeWithout(learner *Node, shard int, report *status.Report) error {
 	learner.Kill()
 	kept := len(b.writes[shard])
 	defer func() { b.writes[shard] = b.writes[shard][:kept] }()
 	if err := b.writeTo(shard); err != nil {
 		return err
 	}
-	if slices.Contains(b.votersOf(status, uint32(branchingShards-shard)), learner) { // the other shard has stopped, and with it the restore points
+	if slices.Contains(b.votersOf(report, uint32(branchingShards-shard)), learner) { // the other shard has stopped, and with it the restore points
 		time.Sleep(3 * time.Second)
 		return nil
 	}

@@ -8,7 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/history"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/server/session"
@@ -196,8 +197,8 @@ func (n *Node) terms() (terms []uint64, err error) {
 }
 
 // isNewShard reports whether a group is an empty shard in which only its first replica votes.
-func isNewShard(g cluster.GroupReport) bool {
-	return g.Group != cluster.MetaGroup && g.Voters <= 1 && len(g.Slots) == 0
+func isNewShard(g status.GroupReport) bool {
+	return g.Group != metadata.MetaGroup && g.Voters <= 1 && len(g.Slots) == 0
 }
 
 // dump returns the DUMP payloads of the matching keys that have no TTL.

@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -30,7 +31,7 @@ func TestShardMovesToANodeWhoseClockHasJumped(t *testing.T) {
 		}
 		_, err := second.Command("DEBUG", "LARDER-CLOCK", strconv.FormatInt(time.Hour.Milliseconds(), 10))
 		check(t, err)
-		r.call(http.MethodPost, cluster.NodePath(first.addr(clientPort), "/drain"), nil, nil)
+		r.call(http.MethodPost, admin.NodePath(first.addr(clientPort), "/drain"), nil, nil)
 		for _, key := range keys {
 			r.await("the second node serves the key", func() bool {
 				_, err := second.Command("GET", key)
@@ -210,10 +211,10 @@ func TestClockStepIsCorrected(t *testing.T) {
 			time.Sleep(time.Minute)
 			r.start()
 			verify()
-			r.call(http.MethodPost, "/v1/shards", cluster.AddShards{Count: 1}, nil)
+			r.call(http.MethodPost, "/v1/shards", metadata.AddShards{Count: 1}, nil)
 			r.awaitReshard(2)
 			for _, shards := range [][2]uint32{{1, 2}, {2, 1}} {
-				r.migrate(shards[0], shards[1], cluster.Range{From: 1, To: 16383})
+				r.migrate(shards[0], shards[1], metadata.Range{From: 1, To: 16383})
 				verify()
 			}
 			check(t, awaitSameData(r.Members))
@@ -309,7 +310,7 @@ func TestRestorePointWaitsForItsLog(t *testing.T) {
 		_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // cannot fail
 		source.expect("OK", "SET", "page", string(noise))
 		source.expect("OK", "ACL", "SETUSER", "latest", "on")
-		source.call(http.MethodPost, "/v1/marks", cluster.MakeRestorePoint{Name: "deploy"}, nil)
+		source.call(http.MethodPost, "/v1/marks", admin.MakeRestorePoint{Name: "deploy"}, nil)
 		source.kill()
 		plan, err := readHistory(t, location).Plan(t.Context(), backup.Target{RestorePoint: "deploy"})
 		check(t, err)

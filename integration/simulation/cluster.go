@@ -19,7 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/integration/history"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/server"
@@ -343,9 +343,9 @@ func (n *Node) IsLeader() bool {
 }
 
 // admin returns a client of the node's admin API, and a function that closes its connections.
-func (n *Node) admin() (api *cluster.AdminClient, closeIdle func()) {
+func (n *Node) admin() (api *admin.Client, closeIdle func()) {
 	transport := &http.Transport{DialContext: n.cluster.clients.DialContext, DisableKeepAlives: true}
-	return &cluster.AdminClient{Address: n.addr(adminPort), Token: secret, HTTP: &http.Client{Transport: transport}}, transport.CloseIdleConnections
+	return &admin.Client{Address: n.addr(adminPort), Token: secret, HTTP: &http.Client{Transport: transport}}, transport.CloseIdleConnections
 }
 
 // checkHealthy returns an error unless each group has its voters, all of them respond and are undamaged, and no move or

@@ -10,7 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 // With two shards, the keys b and c are in shard 1, and a and d in shard 2. Each has its own slot.
@@ -19,7 +20,7 @@ import (
 func (r *region) appoint(shard int, n *Node) {
 	r.t.Helper()
 	members := r.status().Nodes
-	id := members[slices.IndexFunc(members, func(m cluster.NodeReport) bool { return r.NodeIndex(m.Client) == n.index })].ID
+	id := members[slices.IndexFunc(members, func(m status.NodeReport) bool { return r.NodeIndex(m.Client) == n.index })].ID
 	r.call(http.MethodPut, fmt.Sprintf("/v1/shards/%d/leader", shard), map[string]any{"node": id}, nil)
 	r.await("the leader has changed", func() bool { return r.status().Groups[shard].Leader == id })
 	time.Sleep(300 * time.Millisecond)
@@ -83,7 +84,7 @@ func TestPipelineToEveryMasterRunsOnce(t *testing.T) {
 		first.want(pipeline, "1 1 MOVED")
 		second.want(pipeline, "MOVED MOVED 1")
 
-		r.migrate(1, 2, cluster.Range{From: 0, To: 4000}) // with b, but not c
+		r.migrate(1, 2, metadata.Range{From: 0, To: 4000}) // with b, but not c
 		for i := 2; i < 15; i++ {
 			time.Sleep(1100 * time.Millisecond)
 			first.want(pipeline, fmt.Sprintf("MOVED %d MOVED", i))
@@ -225,7 +226,7 @@ func TestClientsLearnOfANewMaster(t *testing.T) {
 		informed.want("SCAN 0", "0")
 		dial("new").want("SCAN 0", "0")
 
-		r.migrate(1, 2, cluster.Range{From: 0, To: 100}) // to a node that is on the client's list
+		r.migrate(1, 2, metadata.Range{From: 0, To: 100}) // to a node that is on the client's list
 		scanner.want("SCAN 0", "0")
 	})
 }

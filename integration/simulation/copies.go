@@ -14,7 +14,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/history"
 )
 
@@ -44,19 +46,19 @@ func startBackup(c *Cluster, s history.Step, _ *rand.Rand) error {
 func (r *Run) awaitArchive() error {
 	n := r.source.Members[0]
 	return eventually("the archive is incomplete", func() error {
-		status, err := n.status()
+		report, err := n.status()
 		if err != nil {
 			return err
 		}
-		if status.Backups == nil || status.Backups.LastOK == 0 || len(status.Logs) < len(status.Groups)-1 {
-			return fmt.Errorf("the backups are %+v, and the logs %+v", status.Backups, status.Logs)
+		if report.Backups == nil || report.Backups.LastOK == 0 || len(report.Logs) < len(report.Groups)-1 {
+			return fmt.Errorf("the backups are %+v, and the logs %+v", report.Backups, report.Logs)
 		}
-		for _, log := range status.Logs {
+		for _, log := range report.Logs {
 			if log.Behind > 0 || log.Error != "" || log.Needs > 0 {
 				err = fmt.Errorf("%+v", log)
 			}
 		}
-		if slices.ContainsFunc(status.Logs, func(log cluster.ArchivedLog) bool { return log.Needs > 0 }) {
+		if slices.ContainsFunc(report.Logs, func(log status.ArchivedLog) bool { return log.Needs > 0 }) {
 			_ = n.call(http.MethodPost, "/v1/backups", nil, nil) // one may be running
 			time.Sleep(time.Second)
 		}
@@ -142,11 +144,11 @@ func (r *Run) startStandby() error {
 
 // standbyTime returns the time up to which all shards of a standby have the writes of its source, in Unix milliseconds.
 // It returns 0 if a shard reports none.
-func standbyTime(status *cluster.Report) int64 {
-	if len(status.Standby) == 0 || len(status.Standby) != len(status.Groups)-1 {
+func standbyTime(report *status.Report) int64 {
+	if len(report.Standby) == 0 || len(report.Standby) != len(report.Groups)-1 {
 		return 0
 	}
-	return slices.MinFunc(status.Standby, func(a, b cluster.StandbyShard) int { return cmp.Compare(a.Moment, b.Moment) }).Moment
+	return slices.MinFunc(report.Standby, func(a, b metadata.StandbyShard) int { return cmp.Compare(a.Moment, b.Moment) }).Moment
 }
 
 // catchUp waits until the standby has all writes of the source. Faults of the source can leave a gap in the archive. A
@@ -191,7 +193,7 @@ func (r *Run) promoteStandby() error {
 		return fmt.Errorf("standby: %w", err)
 	}
 	return eventually("the standby cannot be promoted", func() error {
-		return r.standby.Members[0].call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{KeepSource: true}, nil)
+		return r.standby.Members[0].call(http.MethodPost, "/v1/promote", admin.PromoteRequest{KeepSource: true}, nil)
 	})
 }
 

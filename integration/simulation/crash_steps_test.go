@@ -12,7 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/history"
 	"github.com/larder-db/larder/internal/test/damage"
 	"github.com/larder-db/larder/internal/test/long"
@@ -154,7 +155,7 @@ func (n *Node) fileNames(parts ...string) []string {
 // moveShard begins to move a replica of shard 1.
 func (r *region) moveShard(from, to *Node) {
 	r.t.Helper()
-	r.call(http.MethodPost, "/v1/moves", cluster.StartMove{Shard: 1, From: from.addr(clientPort), To: to.addr(clientPort)}, nil)
+	r.call(http.MethodPost, "/v1/moves", admin.StartMove{Shard: 1, From: from.addr(clientPort), To: to.addr(clientPort)}, nil)
 }
 
 // hasMoved reports whether the only replica of shard 1 has moved, and nothing is left of the old one.
@@ -203,9 +204,9 @@ func TestCrashAtEachStepOfADeletionAndAReturn(t *testing.T) {
 
 // isRestored reports whether all replicas of shard 1 are available, and a scrub finds no damage.
 func (r *region) isRestored(n *Node) bool {
-	status, err := n.status()
-	return err == nil && len(status.Groups) == 2 && r.checkHealthy() == nil &&
-		!slices.ContainsFunc(status.Groups[1].Replicas, func(v cluster.ReplicaReport) bool { return !v.Available() }) &&
+	report, err := n.status()
+	return err == nil && len(report.Groups) == 2 && r.checkHealthy() == nil &&
+		!slices.ContainsFunc(report.Groups[1].Replicas, func(v status.ReplicaReport) bool { return !v.Available() }) &&
 		r.scrub(time.Now().Add(history.ScrubTimeout)) == nil
 }
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -97,10 +97,10 @@ func TestMigrationDoesNotEvictBelowTheLimit(t *testing.T) {
 		r.expect("OK", "DB.CONFIG", "0", "MAXBYTES", "1mb", "POLICY", "allkeys-lru")
 		r.setKilobytes("k", keys)
 		for i := range uint32(4) {
-			r.migrate(1+i%2, 2-i%2, cluster.Range{From: 0, To: 5999})
+			r.migrate(1+i%2, 2-i%2, metadata.Range{From: 0, To: 5999})
 		}
 		r.expectKeysToStay(keys)
-		r.call(http.MethodPost, "/v1/shards", cluster.AddShards{Count: 1}, nil)
+		r.call(http.MethodPost, "/v1/shards", metadata.AddShards{Count: 1}, nil)
 		r.await("the new shard has slots", func() bool {
 			s := r.status()
 			return len(s.Migrations) == 0 && len(s.Groups) == 4

@@ -7,22 +7,23 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // reportOf returns the status of a node.
-func (r *region) reportOf(n *Node) cluster.NodeReport {
+func (r *region) reportOf(n *Node) status.NodeReport {
 	r.t.Helper()
 	all := r.status().Nodes
-	return all[slices.IndexFunc(all, func(report cluster.NodeReport) bool { return report.Client == n.addr(clientPort) })]
+	return all[slices.IndexFunc(all, func(report status.NodeReport) bool { return report.Client == n.addr(clientPort) })]
 }
 
 // expectNoLeadership waits until the other nodes lead all shards, and checks that they keep them.
 func (r *region) expectNoLeadership(n *Node) {
 	r.t.Helper()
 	r.await(n.name()+" leads nothing", func() bool {
-		return r.reportOf(n).Leads == 0 && !slices.ContainsFunc(r.status().Groups, func(g cluster.GroupReport) bool { return g.Leader == "" })
+		return r.reportOf(n).Leads == 0 && !slices.ContainsFunc(r.status().Groups, func(g status.GroupReport) bool { return g.Leader == "" })
 	})
 	for range 10 {
 		time.Sleep(2 * time.Second)
@@ -83,7 +84,7 @@ func TestLeadershipFollowsARollingChangeToClusterMode(t *testing.T) {
 			r.expectMovedKeys("before")
 		}
 		r.await("no node differs", func() bool {
-			return !slices.ContainsFunc(r.status().Directives, func(d cluster.DirectiveReport) bool { return len(d.Differing) > 0 })
+			return !slices.ContainsFunc(r.status().Directives, func(d metadata.DirectiveReport) bool { return len(d.Differing) > 0 })
 		})
 	})
 }

@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -21,7 +22,7 @@ func TestFullCacheAcceptsWritesWhileItShrinks(t *testing.T) {
 		r.expectEvenShares(6)
 		r.writeValues("old:", 8<<20)
 		for _, n := range r.Members[3:] {
-			r.call(http.MethodPost, cluster.NodePath(n.addr(clientPort), "/drain"), nil, nil)
+			r.call(http.MethodPost, admin.NodePath(n.addr(clientPort), "/drain"), nil, nil)
 		}
 		c := r.client()
 		defer c.close()
@@ -35,7 +36,7 @@ func TestFullCacheAcceptsWritesWhileItShrinks(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		for _, n := range r.awaitBalance().Nodes {
-			if n.State == cluster.NodeDraining && n.Replicas > 0 {
+			if n.State == metadata.NodeDraining && n.Replicas > 0 {
 				t.Errorf("node %s still has %d replicas", n.Client, n.Replicas)
 			}
 		}

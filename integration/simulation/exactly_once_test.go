@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
@@ -260,7 +260,7 @@ func TestCallsRunExactlyOnce(t *testing.T) {
 		{"transfer", 3, 2, false, func(r *region, _ *busyClients) { r.transferLeadership(r.withoutNode(r.awaitNextLeader(nil))[0]) }},
 		{"move of the database", 3, 1, false, func(r *region, b *busyClients) {
 			b.relaxed.Store(true)
-			r.call(http.MethodPost, "/v1/placement/move", cluster.MoveDatabasesRequest{PlacementRequest: cluster.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}}, nil)
+			r.call(http.MethodPost, "/v1/placement/move", admin.MoveDatabasesRequest{PlacementRequest: admin.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}}, nil)
 			r.await("the database has moved", func() bool { return r.info("placement_shards") == "2" && r.status().Reshard == nil })
 			b.relaxed.Store(false)
 			time.Sleep(settleTime)

@@ -12,7 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/history"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/sys/fsutil"
@@ -130,7 +131,7 @@ func (c *Cluster) awaitIntact(timeout time.Duration) error {
 // scrub runs a scrub, and returns an error unless it has covered all nodes and found nothing.
 func (c *Cluster) scrub(deadline time.Time) error {
 	via, start := c.Members[0], time.Now().UnixMilli()
-	var started cluster.ScrubStarted
+	var started admin.ScrubStarted
 	if err := via.call(http.MethodPost, "/v1/scrub", nil, &started); err != nil || len(started.Skipped) > 0 {
 		return errors.Join(fmt.Errorf("the scrub has not started on %v", started.Skipped), err)
 	}
@@ -140,7 +141,7 @@ func (c *Cluster) scrub(deadline time.Time) error {
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(r.Nodes, func(n cluster.NodeReport) bool { return n.Scrub != nil && n.Scrub.Requested }) && time.Now().Before(deadline) {
+		if slices.ContainsFunc(r.Nodes, func(n status.NodeReport) bool { return n.Scrub != nil && n.Scrub.Requested }) && time.Now().Before(deadline) {
 			continue
 		}
 		for _, n := range r.Nodes {

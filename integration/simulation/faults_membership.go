@@ -12,7 +12,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/history"
 )
 
@@ -25,7 +27,7 @@ func (n *Node) call(method, path string, body, out any) error {
 	return api.Call(ctx, method, path, body, out)
 }
 
-func (n *Node) status() (r cluster.Report, err error) {
+func (n *Node) status() (r status.Report, err error) {
 	return r, n.call(http.MethodGet, "/v1/status", nil, &r)
 }
 
@@ -43,8 +45,8 @@ func migrateSlots(c *Cluster, s history.Step, rng *rand.Rand) error {
 	for _, g := range r.Groups {
 		for _, owned := range g.Slots {
 			if owned.From <= slot && slot <= owned.To {
-				return c.adminNode(s).call(http.MethodPost, "/v1/migrations", cluster.StartMigration{From: g.Group, To: otherShard(&r, g.Group, rng),
-					Slots: []cluster.Range{{From: slot, To: min(owned.To, slot+length)}}}, nil)
+				return c.adminNode(s).call(http.MethodPost, "/v1/migrations", admin.StartMigration{From: g.Group, To: otherShard(&r, g.Group, rng),
+					Slots: []metadata.Range{{From: slot, To: min(owned.To, slot+length)}}}, nil)
 			}
 		}
 	}
@@ -57,13 +59,13 @@ func moveReplica(c *Cluster, s history.Step, rng *rand.Rand) error {
 	if err != nil {
 		return err
 	}
-	shard := otherShard(&r, cluster.MetaGroup, rng)
+	shard := otherShard(&r, metadata.MetaGroup, rng)
 	from, to, err := history.RandomMove(&r, shard, rng)
 	if err != nil {
 		return err
 	}
 	return c.adminNode(s).call(http.MethodPost, "/v1/moves",
-		cluster.StartMove{Shard: shard, From: from, To: to}, nil)
+		admin.StartMove{Shard: shard, From: from, To: to}, nil)
 }
 
 // drain drains a node, and undrains it at the end of the step. If the run's shards come and go, it may also merge some.
@@ -72,12 +74,12 @@ func drain(c *Cluster, s history.Step, rng *rand.Rand) error {
 	keepShards := !c.reshards || rng.IntN(2) == 0
 	var err error
 	if keepShards {
-		err = c.adminNode(s).call(http.MethodPost, cluster.NodePath(n, "/drain"), nil, nil)
+		err = c.adminNode(s).call(http.MethodPost, admin.NodePath(n, "/drain"), nil, nil)
 	} else {
-		err = c.adminNode(s).call(http.MethodPost, "/v1/drain", cluster.DrainRequest{Nodes: []string{n}}, nil)
+		err = c.adminNode(s).call(http.MethodPost, "/v1/drain", admin.DrainRequest{Nodes: []string{n}}, nil)
 	}
 	time.Sleep(s.Duration)
-	return errors.Join(err, c.adminNode(s).call(http.MethodPost, cluster.NodePath(n, "/undrain"), nil, nil))
+	return errors.Join(err, c.adminNode(s).call(http.MethodPost, admin.NodePath(n, "/undrain"), nil, nil))
 }
 
 // pickInProgress returns the API path of a random move, migration or reshard. If none is in progress, it starts one.
@@ -188,7 +190,7 @@ func remove(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 	if !c.requireIntact("before " + n.name() + " is removed") {
 		return skipped + " " + description, noUndo
 	}
-	path := func(rest string) string { return cluster.NodePath(n.addr(clientPort), rest) }
+	path := func(rest string) string { return admin.NodePath(n.addr(clientPort), rest) }
 	err := via.call(http.MethodPost, path("/drain"), nil, nil)
 	for deadline := time.Now().Add(drainTimeout); err == nil; time.Sleep(100 * time.Millisecond) {
 		n.leaving.Store(true)
@@ -271,8 +273,8 @@ func (c *Cluster) resumeAll() error {
 		err = errors.Join(err, n.call(http.MethodPost, "/v1/reshard/resume", nil, nil))
 	}
 	for _, node := range r.Nodes {
-		if node.State == cluster.NodeDraining {
-			err = errors.Join(err, n.call(http.MethodPost, cluster.NodePath(string(node.ID), "/undrain"), nil, nil))
+		if node.State == metadata.NodeDraining {
+			err = errors.Join(err, n.call(http.MethodPost, admin.NodePath(string(node.ID), "/undrain"), nil, nil))
 		}
 	}
 	return err

@@ -8,7 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/history"
 )
 
@@ -25,17 +27,17 @@ func migrateNearLimit(r *Run, s history.Step, rng *rand.Rand) (string, func()) {
 		return fmt.Sprintf("%s %s: %v", skipped, description, err), noUndo
 	}
 	time.Sleep(settingsDelay + r.cache.rewritePeriod()) // then earlier settings explain no eviction
-	status, err := via.awaitMigrations(func(cluster.GroupReport) bool { return true })
+	report, err := via.awaitMigrations(func(status.GroupReport) bool { return true })
 	if err != nil {
 		return fmt.Sprintf("%s %s: %v", skipped, description, err), noUndo
 	}
 
-	from, slots := longestRange(status)
+	from, slots := longestRange(report)
 	slots.To = min(slots.To, slots.From+pick[uint16](rng, 2, 3)*slotsPerBlock-1)
-	to := otherShard(&status, from, rng)
+	to := otherShard(&report, from, rng)
 	metaLeader := 0
-	for _, n := range status.Nodes {
-		if n.ID == status.Groups[0].Leader {
+	for _, n := range report.Nodes {
+		if n.ID == report.Groups[0].Leader {
 			metaLeader = max(c.NodeIndex(n.Client), 0)
 		}
 	}
@@ -52,8 +54,8 @@ func migrateNearLimit(r *Run, s history.Step, rng *rand.Rand) (string, func()) {
 }
 
 // longestRange returns the longest range of slots that belongs to one shard.
-func longestRange(status cluster.Report) (shard uint32, longest cluster.Range) {
-	for _, g := range status.Groups {
+func longestRange(report status.Report) (shard uint32, longest metadata.Range) {
+	for _, g := range report.Groups {
 		for _, owned := range g.Slots {
 			if owned.To-owned.From >= longest.To-longest.From {
 				shard, longest = g.Group, owned
@@ -64,26 +66,26 @@ func longestRange(status cluster.Report) (shard uint32, longest cluster.Range) {
 }
 
 // migrateAndWait starts a migration, and waits for its end.
-func (n *Node) migrateAndWait(from, to uint32, slots cluster.Range) error {
-	err := n.call(http.MethodPost, "/v1/migrations", cluster.StartMigration{From: from, To: to, Slots: []cluster.Range{slots}}, nil)
+func (n *Node) migrateAndWait(from, to uint32, slots metadata.Range) error {
+	err := n.call(http.MethodPost, "/v1/migrations", admin.StartMigration{From: from, To: to, Slots: []metadata.Range{slots}}, nil)
 	if err != nil {
 		return err
 	}
-	_, err = n.awaitMigrations(func(g cluster.GroupReport) bool {
-		return g.Group == to && slices.ContainsFunc(g.Slots, func(r cluster.Range) bool { return r.From <= slots.From && slots.To <= r.To })
+	_, err = n.awaitMigrations(func(g status.GroupReport) bool {
+		return g.Group == to && slices.ContainsFunc(g.Slots, func(r metadata.Range) bool { return r.From <= slots.From && slots.To <= r.To })
 	})
 	return err
 }
 
 // awaitMigrations returns the first status in which no migration is in progress and some group satisfies ready.
-func (n *Node) awaitMigrations(ready func(cluster.GroupReport) bool) (cluster.Report, error) {
+func (n *Node) awaitMigrations(ready func(status.GroupReport) bool) (status.Report, error) {
 	for deadline := time.Now().Add(migrationTimeout); ; time.Sleep(250 * time.Millisecond) {
-		status, err := n.status()
-		if err == nil && len(status.Migrations) == 0 && slices.ContainsFunc(status.Groups, ready) {
-			return status, nil
+		report, err := n.status()
+		if err == nil && len(report.Migrations) == 0 && slices.ContainsFunc(report.Groups, ready) {
+			return report, nil
 		}
 		if time.Now().After(deadline) {
-			return status, errors.Join(fmt.Errorf("a migration has not completed after %v", migrationTimeout), err)
+			return report, errors.Join(fmt.Errorf("a migration has not completed after %v", migrationTimeout), err)
 		}
 	}
 }

@@ -6,7 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/integration/history"
 )
@@ -52,17 +54,17 @@ func moveDatabase(r *Run, s history.Step, rng *rand.Rand) error {
 		}
 	}
 	slices.Sort(used)
-	return r.changePlacement(s, rng, "/v1/placement/move", func(status *cluster.Report, q cluster.PlacementRequest) any {
+	return r.changePlacement(s, rng, "/v1/placement/move", func(report *status.Report, q admin.PlacementRequest) any {
 		q.Databases = keyspace.DatabasesOf(pick(rng, used...))
 		if rng.IntN(5) == 0 { // the shard is then left without databases, and is removed
 			q.Databases = keyspace.AllDatabases()
-			if len(status.Placements) > 0 {
-				q.Databases = pick(rng, status.Placements...).Databases
+			if len(report.Placements) > 0 {
+				q.Databases = pick(rng, report.Placements...).Databases
 			}
 		}
-		move := cluster.MoveDatabasesRequest{PlacementRequest: q}
-		if shards := len(status.Groups) - 1; shards >= maxSimulatedShards || shards > 1 && rng.IntN(2) == 0 {
-			move.To = otherShard(status, cluster.MetaGroup, rng)
+		move := admin.MoveDatabasesRequest{PlacementRequest: q}
+		if shards := len(report.Groups) - 1; shards >= maxSimulatedShards || shards > 1 && rng.IntN(2) == 0 {
+			move.To = otherShard(report, metadata.MetaGroup, rng)
 		}
 		return move
 	})
@@ -70,21 +72,21 @@ func moveDatabase(r *Run, s history.Step, rng *rand.Rand) error {
 
 // spreadDatabase is the operation that spreads a database over a random number of shards.
 func spreadDatabase(r *Run, s history.Step, rng *rand.Rand) error {
-	return r.changePlacement(s, rng, "/v1/placement/spread", func(_ *cluster.Report, q cluster.PlacementRequest) any {
+	return r.changePlacement(s, rng, "/v1/placement/spread", func(_ *status.Report, q admin.PlacementRequest) any {
 		q.Databases = keyspace.DatabasesOf(pick(rng, r.spreadableDatabases()...))
 		splits := q.Databases.Has(dividedDB) || q.Databases.Has(sharedDB)
-		return cluster.SpreadDatabasesRequest{PlacementRequest: q, Shards: 2 + rng.IntN(maxSimulatedShards-2), SplitTransactions: splits}
+		return admin.SpreadDatabasesRequest{PlacementRequest: q, Shards: 2 + rng.IntN(maxSimulatedShards-2), SplitTransactions: splits}
 	})
 }
 
 // changePlacement starts the change that request returns, and sometimes cancels it.
-func (r *Run) changePlacement(s history.Step, rng *rand.Rand, path string, request func(*cluster.Report, cluster.PlacementRequest) any) (err error) {
+func (r *Run) changePlacement(s history.Step, rng *rand.Rand, path string, request func(*status.Report, admin.PlacementRequest) any) (err error) {
 	via := r.source.adminNode(s)
-	common := cluster.PlacementRequest{Force: true, Evict: r.settings.hasNodeLimit() && rng.IntN(2) == 0}
+	common := admin.PlacementRequest{Force: true, Evict: r.settings.hasNodeLimit() && rng.IntN(2) == 0}
 	for range placementAttempts {
-		var status cluster.Report
-		if status, err = via.status(); err == nil {
-			err = via.call(http.MethodPost, path, request(&status, common), nil)
+		var report status.Report
+		if report, err = via.status(); err == nil {
+			err = via.call(http.MethodPost, path, request(&report, common), nil)
 		}
 		if err == nil {
 			break

@@ -10,7 +10,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/history"
 )
 
@@ -26,12 +27,12 @@ func recoverShards(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) 
 	if !c.requireIntact("before shards are recovered") {
 		return skipped + " recovery", noUndo
 	}
-	status, err := c.adminNode(s).status()
+	report, err := c.adminNode(s).status()
 	if err != nil {
 		return fmt.Sprintf("%s recovery: %v", skipped, err), noUndo
 	}
-	shard := otherShard(&status, cluster.MetaGroup, rng)
-	lost := c.votersOf(&status, shard)
+	shard := otherShard(&report, metadata.MetaGroup, rng)
+	lost := c.votersOf(&report, shard)
 	if len(lost) < 3 {
 		return fmt.Sprintf("%s recovery: shard %d has too few voters", skipped, shard), noUndo
 	}
@@ -44,12 +45,12 @@ func recoverShards(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) 
 		c.compact()
 	}
 	lost[0].Kill()
-	var plan cluster.RecoveryPlan
+	var plan status.RecoveryPlan
 	if err = via.awaitCaughtUp(); err == nil {
 		lost[1].Kill()
 		time.Sleep(time.Second + randomDuration(rng, 2*time.Second))
 		// A new shard may lose its only voter.
-		plan, err = via.recoverShards(cluster.RecoverRequest{All: true, FromBackup: true, Empty: true, AcceptDataLoss: true})
+		plan, err = via.recoverShards(status.RecoverRequest{All: true, FromBackup: true, Empty: true, AcceptDataLoss: true})
 	}
 	if err != nil || len(plan.Shards) == 0 {
 		return fmt.Sprintf("%s %s: %v", skipped, description, err), restart
@@ -78,8 +79,8 @@ func recoverShards(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) 
 
 // withholdMetadata cuts the links between some nodes and the leader of the meta group.
 func (n *Node) withholdMetadata(from []*Node) (heal func(), err error) {
-	status, err := n.status()
-	i := slices.IndexFunc(status.Nodes, func(n cluster.NodeReport) bool { return n.ID == status.Groups[0].Leader })
+	report, err := n.status()
+	i := slices.IndexFunc(report.Nodes, func(n status.NodeReport) bool { return n.ID == report.Groups[0].Leader })
 	if i < 0 {
 		return noUndo, errors.Join(errors.New("the meta group has no leader"), err)
 	}
@@ -88,16 +89,16 @@ func (n *Node) withholdMetadata(from []*Node) (heal func(), err error) {
 		indexes = append(indexes, other.index)
 	}
 	c := n.cluster
-	return c.setLinks(LinkState{Cut: true}, c.links(c.NodeIndex(status.Nodes[i].Client), indexes, true, true)...), nil
+	return c.setLinks(LinkState{Cut: true}, c.links(c.NodeIndex(report.Nodes[i].Client), indexes, true, true)...), nil
 }
 
 // votersOf returns the voters of a group.
-func (c *Cluster) votersOf(status *cluster.Report, group uint32) (voters []*Node) {
-	for _, g := range status.Groups {
+func (c *Cluster) votersOf(report *status.Report, group uint32) (voters []*Node) {
+	for _, g := range report.Groups {
 		for _, replica := range g.Replicas {
-			i := slices.IndexFunc(status.Nodes, func(n cluster.NodeReport) bool { return n.ID == replica.Node })
+			i := slices.IndexFunc(report.Nodes, func(n status.NodeReport) bool { return n.ID == replica.Node })
 			if g.Group == group && replica.Votes() && i >= 0 {
-				voters = append(voters, c.Members[c.NodeIndex(status.Nodes[i].Client)])
+				voters = append(voters, c.Members[c.NodeIndex(report.Nodes[i].Client)])
 			}
 		}
 	}
@@ -109,19 +110,19 @@ func (n *Node) awaitCaughtUp() error {
 	goals := map[uint32]uint64{}
 	var err error
 	for range 10 {
-		var status cluster.Report
-		if status, err = n.status(); err != nil {
+		var report status.Report
+		if report, err = n.status(); err != nil {
 			return err
 		}
-		for _, g := range status.Groups[1:] {
+		for _, g := range report.Groups[1:] {
 			if g.Leader == "" {
 				err = fmt.Errorf("shard %d has no leader", g.Group)
 				continue
 			}
 			if _, known := goals[g.Group]; !known {
-				goals[g.Group] = slices.MaxFunc(g.Replicas, func(a, b cluster.ReplicaReport) int { return int(a.Applied - b.Applied) }).Applied
+				goals[g.Group] = slices.MaxFunc(g.Replicas, func(a, b status.ReplicaReport) int { return int(a.Applied - b.Applied) }).Applied
 			}
-			if slices.ContainsFunc(g.Replicas, func(r cluster.ReplicaReport) bool { return r.Votes() && r.Answers && r.Applied < goals[g.Group] }) {
+			if slices.ContainsFunc(g.Replicas, func(r status.ReplicaReport) bool { return r.Votes() && r.Answers && r.Applied < goals[g.Group] }) {
 				err = fmt.Errorf("a voter of shard %d lags", g.Group)
 			}
 		}
@@ -134,7 +135,7 @@ func (n *Node) awaitCaughtUp() error {
 }
 
 // recoverShards sends the request of larder cluster recover-shard.
-func (n *Node) recoverShards(q cluster.RecoverRequest) (plan cluster.RecoveryPlan, err error) {
+func (n *Node) recoverShards(q status.RecoverRequest) (plan status.RecoveryPlan, err error) {
 	err = n.call(http.MethodPost, "/v1/shards/recover", q, &plan)
 	return plan, err
 }
@@ -142,9 +143,9 @@ func (n *Node) recoverShards(q cluster.RecoverRequest) (plan cluster.RecoveryPla
 // awaitRecoveries waits until no shard is being recovered, and each has a leader.
 func (n *Node) awaitRecoveries() error {
 	return n.cluster.eventually("a recovery does not end", func() error {
-		status, err := n.status()
-		if slices.ContainsFunc(status.Groups, func(g cluster.GroupReport) bool { return g.Leader == "" }) {
-			return errors.New(status.Verdict)
+		report, err := n.status()
+		if slices.ContainsFunc(report.Groups, func(g status.GroupReport) bool { return g.Leader == "" }) {
+			return errors.New(report.Verdict)
 		}
 		return err
 	})
@@ -155,13 +156,13 @@ var elections = regexp.MustCompile(`(?m)^time=(\S+) .*this node is now the leade
 
 // checkOldGroupsAreFenced returns an error if one of some nodes has been elected, since a time, in a Raft group that a recovery
 // has replaced. Two groups would then have served the same slots.
-func checkOldGroupsAreFenced(nodes []*Node, plan *cluster.RecoveryPlan, since time.Time) error {
+func checkOldGroupsAreFenced(nodes []*Node, plan *status.RecoveryPlan, since time.Time) error {
 	for _, n := range nodes {
 		for _, match := range elections.FindAllStringSubmatch(n.output.String(), -1) {
 			at, _ := time.Parse(time.RFC3339, match[1])
 			term, _ := strconv.ParseUint(match[3], 10, 64)
-			isOld := func(s cluster.PlannedRecovery) bool {
-				return fmt.Sprint(s.Shard) == match[2] && !cluster.WasRecoveredBetween(s.State.Term, term)
+			isOld := func(s status.PlannedRecovery) bool {
+				return fmt.Sprint(s.Shard) == match[2] && !metadata.WasRecoveredBetween(s.State.Term, term)
 			}
 			if at.After(since) && slices.ContainsFunc(plan.Shards, isOld) {
 				return fmt.Errorf("%s has led the old group of shard %s, in term %d", n.name(), match[2], term)

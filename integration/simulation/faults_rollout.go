@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/integration/history"
 )
@@ -38,14 +38,14 @@ func drainAndStop(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 // startAtPreviousLevel makes the nodes announce the feature level of the previous release, until upgradeAndWipe.
 func (c *Cluster) startAtPreviousLevel() {
 	for _, n := range c.Members {
-		n.featureLevel.Store(cluster.MinLevel)
+		n.featureLevel.Store(metadata.MinLevel)
 	}
 }
 
 // upgradeAndWipe upgrades the nodes in turn. On the way, while their feature levels differ, a node loses its disk and returns
 // with either release. Some nodes may then go back and forward again, and the upgrade is usually finalized.
 func upgradeAndWipe(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
-	if c.Members[0].featureLevel.Load() != cluster.MinLevel {
+	if c.Members[0].featureLevel.Load() != metadata.MinLevel {
 		return skipped + " upgrade", noUndo
 	}
 	restart := func(list []int, level int32) {
@@ -62,7 +62,7 @@ func upgradeAndWipe(c *Cluster, s history.Step, rng *rand.Rand) (string, func())
 	early := 1 + rng.IntN(len(s.Nodes)-1)
 	upgrade(s.Nodes[:early])
 	at := rng.IntN(len(s.Nodes))
-	lost, level := s, pick[int32](rng, engine.FeatureLevel, cluster.MinLevel)
+	lost, level := s, pick[int32](rng, engine.FeatureLevel, metadata.MinLevel)
 	lost.Nodes = []int{s.Nodes[at], s.Nodes[(at+1)%len(s.Nodes)]}
 	c.Members[lost.Nodes[0]].featureLevel.Store(level)
 	description, awaitReturn := wipe(c, lost, rng)
@@ -71,7 +71,7 @@ func upgradeAndWipe(c *Cluster, s history.Step, rng *rand.Rand) (string, func())
 		upgrade(lost.Nodes[:1])
 	}
 	if rng.IntN(2) == 0 {
-		restart(s.Nodes[:early], cluster.MinLevel)
+		restart(s.Nodes[:early], metadata.MinLevel)
 		upgrade(s.Nodes[:early])
 	}
 	if rng.IntN(4) > 0 {

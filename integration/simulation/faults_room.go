@@ -10,7 +10,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/history"
 )
 
@@ -29,12 +31,12 @@ func (c *Cluster) startReshard(s history.Step, rng *rand.Rand, evict bool) error
 		return err
 	}
 	shards := 1 + (len(status.Groups)-1+rng.IntN(maxSimulatedShards-1))%maxSimulatedShards
-	return c.adminNode(s).call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: shards, Evict: evict}, nil)
+	return c.adminNode(s).call(http.MethodPost, "/v1/reshard", admin.ReshardRequest{Shards: shards, Evict: evict}, nil)
 }
 
 // otherShard returns a random shard other than the given one, if there is one.
-func otherShard(status *cluster.Report, shard uint32, rng *rand.Rand) uint32 {
-	others := slices.DeleteFunc(slices.Clone(status.Groups[1:]), func(g cluster.GroupReport) bool { return g.Group == shard })
+func otherShard(report *status.Report, shard uint32, rng *rand.Rand) uint32 {
+	others := slices.DeleteFunc(slices.Clone(report.Groups[1:]), func(g status.GroupReport) bool { return g.Group == shard })
 	if len(others) == 0 {
 		return shard
 	}
@@ -90,7 +92,7 @@ func migrateLongestRange(via *Node, rng *rand.Rand) error {
 		return err
 	}
 	from, slots := longestRange(status)
-	return via.call(http.MethodPost, "/v1/migrations", cluster.StartMigration{From: from, To: otherShard(&status, from, rng), Slots: []cluster.Range{slots}}, nil)
+	return via.call(http.MethodPost, "/v1/migrations", admin.StartMigration{From: from, To: otherShard(&status, from, rng), Slots: []metadata.Range{slots}}, nil)
 }
 
 // fillNearLimit makes the clients keep so many bulk keys that a node with all shards is nearly full, and waits until nothing is

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 )
 
@@ -15,7 +15,7 @@ func TestFullStopWaitsForAQuorum(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		const keys = 20
 		r := newRegion(t, 4, 2, "--replace-after", "0")
-		each(r.Members, func(n *Node) { n.featureLevel.Store(cluster.MinLevel - 1) })
+		each(r.Members, func(n *Node) { n.featureLevel.Store(metadata.MinLevel - 1) })
 		r.start()
 		for i := range keys {
 			r.expect("OK", "SET", strconv.Itoa(i), "old")
@@ -37,8 +37,8 @@ func TestFullStopWaitsForAQuorum(t *testing.T) {
 		for i := range keys {
 			r.expect("old", "GET", strconv.Itoa(i))
 		}
-		if u := r.status().Upgrade; u == nil || u.Level != cluster.MinLevel {
-			t.Errorf("the status has the upgrade %+v, want one at level %d", u, cluster.MinLevel)
+		if u := r.status().Upgrade; u == nil || u.Level != metadata.MinLevel {
+			t.Errorf("the status has the upgrade %+v, want one at level %d", u, metadata.MinLevel)
 		}
 	})
 }

@@ -15,7 +15,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/integration/history"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/datadir"
@@ -35,7 +35,7 @@ func TestReplicaLeavesAFullDisk(t *testing.T) {
 			return nil
 		}))
 		r.start()
-		r.call(http.MethodPost, cluster.NodePath(n.addr(clientPort), "/drain"), nil, nil)
+		r.call(http.MethodPost, admin.NodePath(n.addr(clientPort), "/drain"), nil, nil)
 		r.await("the disk is full", n.disk.full.Load)
 		time.Sleep(5 * time.Second)
 		if _, err := n.Command("PING"); err != nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -52,14 +52,14 @@ func TestClusterGetsAroundTheLeadersLinks(t *testing.T) {
 					t.Errorf("the last slow write has ended after %v, or the node still leads", took)
 				}
 				r.expectOutlook(witness, "he link between "+victim.addr(clientPort), "check the network")
-				if fitness, links := victim.info("larder_fitness"), victim.info("larder_bad_links"); fitness != string(cluster.UnfitBadLinks) || links != "2" {
+				if fitness, links := victim.info("larder_fitness"), victim.info("larder_bad_links"); fitness != string(plan.UnfitBadLinks) || links != "2" {
 					t.Errorf("the node's fitness is %q with %s bad links, want bad-links with 2", fitness, links)
 				}
 				if !long.All() {
 					return
 				}
 				undo()
-				r.await("the node is fit again", func() bool { return victim.info("larder_fitness") == string(cluster.Fit) })
+				r.await("the node is fit again", func() bool { return victim.info("larder_fitness") == string(plan.Fit) })
 				r.expectOutlook(victim, "Any one node may be lost")
 			})
 		})

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/recovery"
 )
@@ -35,7 +35,7 @@ func TestRecoveryOfAShardThatAwaitsAVerdict(t *testing.T) {
 
 		stop := o.keepWriting(alive)
 		defer stop()
-		o.recover(cluster.RecoverRequest{All: true})
+		o.recover(status.RecoverRequest{All: true})
 		o.expectKeys()
 		count, err := o.clientOf(o.running()[0]).retry("GET", key)
 		check(t, err)

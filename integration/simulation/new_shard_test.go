@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -19,7 +21,7 @@ func TestNewShardLosesItsOnlyVoter(t *testing.T) {
 		r := newRegion(t, 3, 2)
 		r.start()
 		r.mustDo("SET", "key", "kept")
-		r.call(http.MethodPost, "/v1/shards", cluster.AddShards{Count: 1}, nil)
+		r.call(http.MethodPost, "/v1/shards", metadata.AddShards{Count: 1}, nil)
 		founder, via := r.wipeFounder(t, true)
 		check(t, eventually("the other shards do not replace the node", func() error {
 			status, err := via.status()
@@ -51,7 +53,7 @@ func TestReshardOutlivesTheFounderOfAShard(t *testing.T) {
 				r.start()
 				r.mustDo("SET", "key", "kept")
 				check(t, eventually("the reshard is refused", func() error {
-					err := r.Members[0].call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 4}, nil)
+					err := r.Members[0].call(http.MethodPost, "/v1/reshard", admin.ReshardRequest{Shards: 4}, nil)
 					if err != nil && !strings.Contains(err.Error(), "has no leader") { // a new cluster's leaders may still change
 						t.Fatal(err)
 					}
@@ -60,7 +62,7 @@ func TestReshardOutlivesTheFounderOfAShard(t *testing.T) {
 				r.wipeFounder(t, awaitsMove)
 				check(t, r.AwaitHealthy())
 				groups := r.status().Groups[1:]
-				if len(groups) != 4 || slices.ContainsFunc(groups, func(g cluster.GroupReport) bool { return g.Group == 3 || len(g.Slots) == 0 }) {
+				if len(groups) != 4 || slices.ContainsFunc(groups, func(g status.GroupReport) bool { return g.Group == 3 || len(g.Slots) == 0 }) {
 					t.Errorf("got the shards %+v, want four with slots, and not the lost one", groups)
 				}
 				r.expect("kept", "GET", "key")
@@ -71,18 +73,18 @@ func TestReshardOutlivesTheFounderOfAShard(t *testing.T) {
 
 // wipeFounder waits for shard 3, or for the move of its second replica, and wipes its only voter. It returns that node's former ID,
 // and another node.
-func (r *region) wipeFounder(t *testing.T, awaitsMove bool) (cluster.NodeID, *Node) {
-	var added cluster.GroupReport
-	var status cluster.Report
-	for deadline := time.Now().Add(recoveryTimeout); added.Group != 3 || awaitsMove && len(status.Moves) == 0; added = status.Groups[len(status.Groups)-1] {
-		if status = r.status(); time.Now().After(deadline) {
+func (r *region) wipeFounder(t *testing.T, awaitsMove bool) (metadata.NodeID, *Node) {
+	var added status.GroupReport
+	var report status.Report
+	for deadline := time.Now().Add(recoveryTimeout); added.Group != 3 || awaitsMove && len(report.Moves) == 0; added = report.Groups[len(report.Groups)-1] {
+		if report = r.status(); time.Now().After(deadline) {
 			t.Fatal("the new shard gets no replica")
 		}
 	}
 	if !isNewShard(added) {
 		t.Fatalf("the shard already has %d voters", added.Voters)
 	}
-	founder := status.Nodes[slices.IndexFunc(status.Nodes, func(n cluster.NodeReport) bool { return n.ID == added.Replicas[0].Node })]
+	founder := report.Nodes[slices.IndexFunc(report.Nodes, func(n status.NodeReport) bool { return n.ID == added.Replicas[0].Node })]
 	lost := r.NodeIndex(founder.Client)
 	via := r.Members[(lost+1)%len(r.Members)]
 	r.Members[lost].wipeAndRejoin(via)

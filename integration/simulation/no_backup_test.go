@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -31,7 +33,7 @@ func (r *region) setBackup(value string) {
 
 func (r *region) omittedDatabases() string {
 	r.t.Helper()
-	var d cluster.Document
+	var d metadata.Cluster
 	r.call(http.MethodGet, "/v1/document", nil, &d)
 	return d.OmittedDatabases().String()
 }
@@ -154,7 +156,7 @@ func TestPromotedStandbyKeepsOmittingADatabase(t *testing.T) {
 
 func TestRecoveredShardKeepsOmittingItsKeys(t *testing.T) {
 	long.Test(t, "moves a database, and recovers its shard")
-	for name, request := range map[string]cluster.RecoverRequest{"backup": {All: true, FromBackup: true}, "empty": {Shards: []uint32{2}, Empty: true}} {
+	for name, request := range map[string]status.RecoverRequest{"backup": {All: true, FromBackup: true}, "empty": {Shards: []uint32{2}, Empty: true}} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				location := t.TempDir()
@@ -163,11 +165,11 @@ func TestRecoveredShardKeepsOmittingItsKeys(t *testing.T) {
 				o.setBackup("no")
 				o.expect("1", "INCR", "counter")
 				o.expectIn(1, "1", "RPUSH", "jobs", "first")
-				o.call(http.MethodPut, "/v1/replication-factor", cluster.SetReplicas{Replicas: 1}, nil)
+				o.call(http.MethodPut, "/v1/replication-factor", admin.SetReplicas{Replicas: 1}, nil)
 				o.call(http.MethodPost, "/v1/rebalance", nil, nil)
 				o.await("one replica per shard", func() bool {
 					o.before = o.status()
-					return o.before.Settled && !slices.ContainsFunc(o.before.Groups[1:], func(g cluster.GroupReport) bool { return len(g.Replicas) > 1 })
+					return o.before.Settled && !slices.ContainsFunc(o.before.Groups[1:], func(g status.GroupReport) bool { return len(g.Replicas) > 1 })
 				})
 				o.awaitRestorePoint(location)
 				o.lose(o.voters(2)[0])

@@ -11,7 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/integration/history"
@@ -427,10 +428,10 @@ func TestEverydayRequestsStopNoConnection(t *testing.T) {
 			r.await("the database has its shards", func() bool { return r.status().Reshard == nil && r.checkHealthy() == nil })
 			time.Sleep(2 * time.Second) // the leaders are balanced
 		}
-		database := cluster.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}
-		place("/v1/placement/move", cluster.MoveDatabasesRequest{PlacementRequest: database})
+		database := admin.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}
+		place("/v1/placement/move", admin.MoveDatabasesRequest{PlacementRequest: database})
 		m.checkEverydayRequests(pipelineCost{1, twoRoundTrips}, "", warm, r.Members...)
-		place("/v1/placement/spread", cluster.SpreadDatabasesRequest{PlacementRequest: database, Shards: 2})
+		place("/v1/placement/spread", admin.SpreadDatabasesRequest{PlacementRequest: database, Shards: 2})
 		m.checkEverydayRequests(pipelineCost{4, twoRoundTrips}, publishRequest, warm, r.Members...) // up to two entries per shard
 		m.checkSpreadMessages(r)
 	})
@@ -440,7 +441,7 @@ func TestEverydayRequestsStopNoConnection(t *testing.T) {
 func (r *region) countEntries() (count int) {
 	for _, g := range r.status().Groups {
 		for _, replica := range g.Replicas {
-			if g.Group != cluster.MetaGroup && replica.Node == g.Leader {
+			if g.Group != metadata.MetaGroup && replica.Node == g.Leader {
 				count += int(replica.Applied)
 			}
 		}

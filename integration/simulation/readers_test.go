@@ -8,7 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -18,7 +19,7 @@ func (r *region) roles() (voters, readers []*Node) {
 	r.t.Helper()
 	report := r.status()
 	for _, replica := range report.Groups[1].Replicas {
-		at := slices.IndexFunc(report.Nodes, func(n cluster.NodeReport) bool { return n.ID == replica.Node })
+		at := slices.IndexFunc(report.Nodes, func(n status.NodeReport) bool { return n.ID == replica.Node })
 		switch n := r.Members[r.NodeIndex(report.Nodes[at].Client)]; {
 		case replica.Votes():
 			voters = append(voters, n)
@@ -120,7 +121,7 @@ func TestReadReplica(t *testing.T) {
 		r.awaitRead(readers[0], "k", "2")
 		shows("read_replicas=1")
 
-		r.call(http.MethodPut, "/v1/read-replicas", cluster.SetReadReplicas{}, nil)
+		r.call(http.MethodPut, "/v1/read-replicas", metadata.SetReadReplicas{}, nil)
 		r.await("the reader is removed", func() bool {
 			g := r.status().Groups[1]
 			if g.Voters > 3 {
@@ -149,7 +150,7 @@ func TestReadReplicaOfSentinel(t *testing.T) {
 				t.Fatalf("after a failover: %+v", r.status().Groups[1])
 			}
 		}
-		r.call(http.MethodPut, "/v1/read-replicas", cluster.SetReadReplicas{Replicas: 2}, nil)
+		r.call(http.MethodPut, "/v1/read-replicas", metadata.SetReadReplicas{Replicas: 2}, nil)
 		r.await("of five replicas, three vote", func() bool {
 			now, readers := r.roles()
 			voters = now

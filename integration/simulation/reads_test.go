@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -102,7 +102,7 @@ func TestPipelineOverSeveralShardsTakesOneRoundTrip(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		const delay, shards = 20 * time.Millisecond, 4
 		r, _, follower := startReaders(t)
-		spread := cluster.SpreadDatabasesRequest{PlacementRequest: cluster.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}, Shards: shards}
+		spread := admin.SpreadDatabasesRequest{PlacementRequest: admin.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}, Shards: shards}
 		r.call(http.MethodPost, "/v1/placement/spread", spread, nil)
 		r.await("the database is spread", func() bool { return r.info("placement_shards") == strconv.Itoa(shards) && r.status().Reshard == nil })
 		time.Sleep(2 * time.Second) // the leaders are balanced

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/recovery"
 )
@@ -20,7 +20,7 @@ func TestCloneBeforeTheFinalizationRecordsItsOrigin(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		location := t.TempDir()
 		o := &outageTest{region: newRegion(t, 3, 1, "--backup-to", location, "--backup-log-interval", "1")}
-		each(o.Members, func(n *Node) { n.featureLevel.Store(cluster.MinLevel) })
+		each(o.Members, func(n *Node) { n.featureLevel.Store(metadata.MinLevel) })
 		o.start()
 		o.takeBackup()
 		o.fill("inherited", 3)

@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/recovery"
 )
@@ -21,14 +23,14 @@ func TestRecoveryFromBeforeAMove(t *testing.T) {
 		survivor, from := voters[0], voters[1]
 		to := o.Members[slices.IndexFunc(o.Members, func(n *Node) bool { return !slices.Contains(voters, n) })]
 		o.lose(survivor)
-		check(t, from.call(http.MethodPost, "/v1/moves", cluster.StartMove{Shard: 1, From: from.addr(clientPort), To: to.addr(clientPort)}, nil))
-		o.await("the move ends", func() bool { status, err := from.status(); return err == nil && len(status.Moves) == 0 })
+		check(t, from.call(http.MethodPost, "/v1/moves", admin.StartMove{Shard: 1, From: from.addr(clientPort), To: to.addr(clientPort)}, nil))
+		o.await("the move ends", func() bool { report, err := from.status(); return err == nil && len(report.Moves) == 0 })
 		time.Sleep(3 * time.Second)
 		each([]*Node{voters[2], to}, (*Node).Kill)
 		survivor.Start()
 		time.Sleep(5 * time.Second)
 
-		if plan := o.recover(cluster.RecoverRequest{Shards: []uint32{1}}); plan.Shards[0].Client != survivor.addr(clientPort) {
+		if plan := o.recover(status.RecoverRequest{Shards: []uint32{1}}); plan.Shards[0].Client != survivor.addr(clientPort) {
 			t.Errorf("the plan is %+v", plan)
 		}
 		o.expectKeys()
@@ -44,7 +46,7 @@ func TestLostNodesReturnAfterAChangeOfAddresses(t *testing.T) {
 		lost := o.voters(1)[:2]
 		o.compact() // with a checkpoint of the metadata, a starting node serves at once
 		o.lose(lost...)
-		plan := o.recover(cluster.RecoverRequest{All: true})
+		plan := o.recover(status.RecoverRequest{All: true})
 		recovered := time.Now()
 		o.awaitRedundancy()
 
@@ -55,12 +57,12 @@ func TestLostNodesReturnAfterAChangeOfAddresses(t *testing.T) {
 			n.joinVia = survivors[0]
 		}
 		each(survivors, (*Node).Start)
-		var status cluster.Report
+		var report status.Report
 		o.await("the survivors have found each other", func() bool {
-			status, _ = survivors[0].status()
-			return len(status.Groups) > 0 && !slices.ContainsFunc(status.Groups, func(g cluster.GroupReport) bool { return g.Leader == "" })
+			report, _ = survivors[0].status()
+			return len(report.Groups) > 0 && !slices.ContainsFunc(report.Groups, func(g status.GroupReport) bool { return g.Leader == "" })
 		})
-		leader := o.NodeIndex(status.Nodes[slices.IndexFunc(status.Nodes, func(n cluster.NodeReport) bool { return n.ID == status.Groups[0].Leader })].Client)
+		leader := o.NodeIndex(report.Nodes[slices.IndexFunc(report.Nodes, func(n status.NodeReport) bool { return n.ID == report.Groups[0].Leader })].Client)
 		heal := o.setLinks(LinkState{Cut: true}, o.links(leader, []int{lost[0].index, lost[1].index}, true, true)...)
 		for _, n := range lost {
 			n.joinVia = survivors[slices.IndexFunc(survivors, func(n *Node) bool { return n.index != leader })]
@@ -88,7 +90,7 @@ func TestSurvivorInThePreviousClusterIsNotGivenUp(t *testing.T) {
 		check(t, err)
 		each(survivors, (*Node).Start)
 		time.Sleep(10 * time.Second)
-		_, err = other.recoverShards(cluster.RecoverRequest{All: true, Empty: true, AcceptDataLoss: true})
+		_, err = other.recoverShards(status.RecoverRequest{All: true, Empty: true, AcceptDataLoss: true})
 		if err == nil || !regexp.MustCompile(holder.addr(clientPort)+`.*recover --join`).MatchString(err.Error()) {
 			t.Fatalf("got the error %v, want a refusal that names the node and recover --join", err)
 		}
@@ -98,7 +100,7 @@ func TestSurvivorInThePreviousClusterIsNotGivenUp(t *testing.T) {
 		check(t, err)
 		holder.Start()
 		time.Sleep(10 * time.Second)
-		o.recover(cluster.RecoverRequest{All: true, Empty: true})
+		o.recover(status.RecoverRequest{All: true, Empty: true})
 		o.expectKeys()
 	})
 }
@@ -108,19 +110,19 @@ func TestRecoveryFromAReplicaThatHasMovedAway(t *testing.T) {
 	long.Costly(t, "simulates seven nodes")
 	simulate(t, func(t *testing.T) {
 		o := newOutageTest(t, 7, 1, false)
-		voters, metaVoters := o.voters(1), o.voters(cluster.MetaGroup)
+		voters, metaVoters := o.voters(1), o.voters(metadata.MetaGroup)
 		survivor, via := voters[0], voters[1]
 		spares := slices.DeleteFunc(slices.Clone(o.Members), func(n *Node) bool { return slices.Contains(voters, n) })
 		// At least one of the three lost nodes has no vote in the meta group, which therefore keeps its quorum.
 		to := spares[max(slices.IndexFunc(spares, func(n *Node) bool { return !slices.Contains(metaVoters, n) }), 0)]
 		o.lose(survivor)
-		check(t, via.call(http.MethodPost, "/v1/moves", cluster.StartMove{Shard: 1, From: survivor.addr(clientPort), To: to.addr(clientPort)}, nil))
-		o.await("the move ends", func() bool { status, err := via.status(); return err == nil && len(status.Moves) == 0 })
+		check(t, via.call(http.MethodPost, "/v1/moves", admin.StartMove{Shard: 1, From: survivor.addr(clientPort), To: to.addr(clientPort)}, nil))
+		o.await("the move ends", func() bool { report, err := via.status(); return err == nil && len(report.Moves) == 0 })
 		each([]*Node{voters[1], voters[2], to}, (*Node).Kill)
 		survivor.Start()
 		time.Sleep(15 * time.Second)
 
-		if plan := o.recover(cluster.RecoverRequest{Shards: []uint32{1}}); plan.Shards[0].Client != survivor.addr(clientPort) {
+		if plan := o.recover(status.RecoverRequest{Shards: []uint32{1}}); plan.Shards[0].Client != survivor.addr(clientPort) {
 			t.Errorf("the plan is %+v", plan)
 		}
 		o.expectKeys()

@@ -7,7 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -24,21 +25,21 @@ func TestEmptyShardKeepsIndexesAndFeedsFromBeforeAMove(t *testing.T) {
 			o.expect("OK", "FT.CREATE", name, "PREFIX", "1", "doc:", "SCHEMA", "title", "TAG")
 		}
 		o.expect("OK", "FT.ALIASADD", "alias", "documents")
-		q := cluster.MoveDatabasesRequest{PlacementRequest: cluster.PlacementRequest{Databases: keyspace.DatabasesOf(1), Force: true}}
+		q := admin.MoveDatabasesRequest{PlacementRequest: admin.PlacementRequest{Databases: keyspace.DatabasesOf(1), Force: true}}
 		o.call(http.MethodPost, "/v1/placement/move", q, nil)
 		check(t, o.AwaitHealthy())
 		o.mustDo("FEED.DROP", "dropped")
 		o.mustDo("FT.DROPINDEX", "dropped")
-		o.call(http.MethodPut, "/v1/replication-factor", cluster.SetReplicas{Replicas: 1}, nil)
+		o.call(http.MethodPut, "/v1/replication-factor", admin.SetReplicas{Replicas: 1}, nil)
 		o.call(http.MethodPost, "/v1/rebalance", nil, nil)
 		o.await("one replica per shard", func() bool {
 			o.before = o.status()
-			return o.before.Settled && !slices.ContainsFunc(o.before.Groups[1:], func(g cluster.GroupReport) bool { return len(g.Replicas) > 1 })
+			return o.before.Settled && !slices.ContainsFunc(o.before.Groups[1:], func(g status.GroupReport) bool { return len(g.Replicas) > 1 })
 		})
 		time.Sleep(3 * time.Second)
 
 		o.lose(o.voters(1)[0])
-		plan := o.recover(cluster.RecoverRequest{All: true, Empty: true})
+		plan := o.recover(status.RecoverRequest{All: true, Empty: true})
 		if len(plan.Shards) != 1 || strings.Contains(strings.Join(plan.Shards[0].Notes, " "), "again") {
 			t.Errorf("the plan is %+v, want one shard that loses no definitions", plan)
 		}

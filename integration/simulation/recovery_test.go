@@ -16,7 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/config"
@@ -30,7 +32,7 @@ var patient = []string{"--replace-after", "600"}
 // outageTest is a cluster with keys in all shards, whose nodes are about to be lost.
 type outageTest struct {
 	*region
-	before cluster.Report
+	before status.Report
 	keys   map[uint32][]string // by shard; the value of a key is its name
 }
 
@@ -45,7 +47,7 @@ func newOutageTest(t *testing.T, nodes, shards int, spread bool, directives ...s
 		o.region = newRegion(t, nodes, 1, directives...)
 		o.reshards = true
 		o.start()
-		q := cluster.SpreadDatabasesRequest{PlacementRequest: cluster.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}, Shards: shards}
+		q := admin.SpreadDatabasesRequest{PlacementRequest: admin.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}, Shards: shards}
 		check(t, eventually("the spread is refused", func() error { return o.Members[0].call(http.MethodPost, "/v1/placement/spread", q, nil) }))
 		check(t, o.AwaitHealthy())
 	}
@@ -72,8 +74,8 @@ func (o *outageTest) fill(prefix string, count int) {
 
 func (o *outageTest) shardOf(key string) uint32 {
 	slot := keyspace.Slot([]byte(key))
-	i := slices.IndexFunc(o.before.Groups, func(g cluster.GroupReport) bool {
-		return slices.ContainsFunc(g.Slots, func(r cluster.Range) bool { return r.From <= slot && slot <= r.To })
+	i := slices.IndexFunc(o.before.Groups, func(g status.GroupReport) bool {
+		return slices.ContainsFunc(g.Slots, func(r metadata.Range) bool { return r.From <= slot && slot <= r.To })
 	})
 	return o.before.Groups[i].Group
 }
@@ -113,7 +115,7 @@ func (o *outageTest) clientOf(n *Node) *client {
 }
 
 // recover begins a recovery, and waits for its end.
-func (o *outageTest) recover(q cluster.RecoverRequest) cluster.RecoveryPlan {
+func (o *outageTest) recover(q status.RecoverRequest) status.RecoveryPlan {
 	o.t.Helper()
 	q.AcceptDataLoss = true
 	via := o.running()[0]
@@ -123,7 +125,7 @@ func (o *outageTest) recover(q cluster.RecoverRequest) cluster.RecoveryPlan {
 	return plan
 }
 
-func (o *outageTest) expectRefusal(q cluster.RecoverRequest, want string) {
+func (o *outageTest) expectRefusal(q status.RecoverRequest, want string) {
 	o.t.Helper()
 	q.AcceptDataLoss = true
 	if _, err := o.running()[0].recoverShards(q); err == nil || !strings.Contains(err.Error(), want) {
@@ -150,10 +152,10 @@ func (o *outageTest) expectKeys(emptied ...uint32) {
 func (o *outageTest) awaitRedundancy() {
 	o.t.Helper()
 	check(o.t, eventually("a shard lacks voters", func() error {
-		status, err := o.running()[0].status()
-		for _, g := range status.Groups[min(len(status.Groups), 1):] {
-			if len(slices.DeleteFunc(g.Replicas, func(r cluster.ReplicaReport) bool { return !r.Votes() || !r.Answers })) < 3 || len(status.Migrations) > 0 {
-				return fmt.Errorf("shard %d: %s %+v %+v", g.Group, status.Verdict, status.Moves, status.Migrations)
+		report, err := o.running()[0].status()
+		for _, g := range report.Groups[min(len(report.Groups), 1):] {
+			if len(slices.DeleteFunc(g.Replicas, func(r status.ReplicaReport) bool { return !r.Votes() || !r.Answers })) < 3 || len(report.Migrations) > 0 {
+				return fmt.Errorf("shard %d: %s %+v %+v", g.Group, report.Verdict, report.Moves, report.Migrations)
 			}
 		}
 		return err
@@ -212,10 +214,10 @@ func testLostPair(o *outageTest, pair int) {
 	via := o.lose(lost...)
 	stop := o.keepWriting(alive)
 	defer stop()
-	if status, _ := via.status(); len(dead) > 0 && !strings.Contains(status.Verdict, fmt.Sprint("larder cluster recover-shard ", dead[0])) && len(dead) < 5 {
-		o.t.Errorf("the shards %v are dead, and the status is %q", dead, status.Verdict)
+	if report, _ := via.status(); len(dead) > 0 && !strings.Contains(report.Verdict, fmt.Sprint("larder cluster recover-shard ", dead[0])) && len(dead) < 5 {
+		o.t.Errorf("the shards %v are dead, and the status is %q", dead, report.Verdict)
 	}
-	plan := o.recover(cluster.RecoverRequest{All: true})
+	plan := o.recover(status.RecoverRequest{All: true})
 	if len(plan.Shards) != len(dead) || len(dead) > 0 && len(plan.Lost) != 2 {
 		o.t.Errorf("the shards %v are dead, and the plan is %+v", dead, plan)
 	}
@@ -241,19 +243,19 @@ func TestLostNodesReturnToARecoveredShard(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		o := newOutageTest(t, 5, 2, false)
 		lost, key := o.voters(1)[:2], o.keys[1][0]
-		o.expectRefusal(cluster.RecoverRequest{Shards: []uint32{1}}, "has a quorum")
+		o.expectRefusal(status.RecoverRequest{Shards: []uint32{1}}, "has a quorum")
 		o.compact() // with a checkpoint of the metadata, a starting node opens its shards at once
 		via := o.lose(lost...)
 
-		plan, err := via.recoverShards(cluster.RecoverRequest{Shards: []uint32{1}})
+		plan, err := via.recoverShards(status.RecoverRequest{Shards: []uint32{1}})
 		check(t, err)
-		if s := plan.Shards[0]; s.Source != cluster.FromSurvivor || s.Client != o.voters(1)[2].addr(clientPort) || time.Since(time.UnixMilli(s.State.Time)).Abs() > time.Minute {
+		if s := plan.Shards[0]; s.Source != metadata.FromSurvivor || s.Client != o.voters(1)[2].addr(clientPort) || time.Since(time.UnixMilli(s.State.Time)).Abs() > time.Minute {
 			t.Errorf("the plan is %+v", plan)
 		}
-		if status, _ := via.status(); status.Groups[1].Recovery != nil || status.Groups[1].Leader != "" {
-			t.Fatalf("the plan alone has changed the shard to %+v", status.Groups[1])
+		if report, _ := via.status(); report.Groups[1].Recovery != nil || report.Groups[1].Leader != "" {
+			t.Fatalf("the plan alone has changed the shard to %+v", report.Groups[1])
 		}
-		plan = o.recover(cluster.RecoverRequest{All: true})
+		plan = o.recover(status.RecoverRequest{All: true})
 		o.awaitRedundancy()
 
 		heal, err := via.withholdMetadata(lost)
@@ -300,14 +302,14 @@ func TestCutOffNodesAreFenced(t *testing.T) {
 			defer time.Sleep(5 * time.Second)
 			return o.setLinks(LinkState{Cut: true}, links...)
 		}
-		q := cluster.RecoverRequest{Shards: []uint32{1}, AcceptDataLoss: true}
+		q := status.RecoverRequest{Shards: []uint32{1}, AcceptDataLoss: true}
 		via := o.voters(1)[2]
 		cut(via)
 		if _, err := via.recoverShards(q); err == nil {
 			t.Fatal("nodes that others reach were given up")
 		}
 		heal := cut(others...)
-		q = cluster.RecoverRequest{All: true, AcceptDataLoss: true}
+		q = status.RecoverRequest{All: true, AcceptDataLoss: true}
 		_, err := via.recoverShards(q)
 		check(t, err)
 		check(t, via.awaitRecoveries())
@@ -345,7 +347,7 @@ func TestRecoveryIsARollback(t *testing.T) {
 		each(lost, (*Node).Kill)
 		survivor.Start()
 		time.Sleep(3 * time.Second)
-		o.recover(cluster.RecoverRequest{Shards: []uint32{1}})
+		o.recover(status.RecoverRequest{Shards: []uint32{1}})
 		o.expectKeys()
 		if reply, err := c.retry("GET", "undone"); err != nil || !reply.Nil {
 			t.Errorf("the lost write has left %+v (%v)", reply, err)
@@ -368,7 +370,7 @@ func TestRecoveryIsARollback(t *testing.T) {
 func TestRecoveryWithoutASurvivor(t *testing.T) {
 	long.Costly(t, "takes and restores backups")
 	for _, spread := range []bool{false, true} {
-		for _, source := range []cluster.RecoverySource{cluster.FromBackup, cluster.FromNothing} {
+		for _, source := range []metadata.RecoverySource{metadata.FromBackup, metadata.FromNothing} {
 			t.Run(fmt.Sprintf("spread=%t/%s", spread, source), func(t *testing.T) {
 				simulate(t, func(t *testing.T) { testRecoveryWithoutASurvivor(t, spread, source) })
 			})
@@ -376,17 +378,17 @@ func TestRecoveryWithoutASurvivor(t *testing.T) {
 	}
 }
 
-func testRecoveryWithoutASurvivor(t *testing.T, spread bool, source cluster.RecoverySource) {
+func testRecoveryWithoutASurvivor(t *testing.T, spread bool, source metadata.RecoverySource) {
 	location := t.TempDir()
 	o := newOutageTest(t, 3, 3, spread, "--backup-to", location, "--backup-log-interval", "1")
 	o.expect("OK", "FEED.CREATE", "changes")
 	o.expect("OK", "FT.CREATE", "documents", "PREFIX", "1", "doc:", "SCHEMA", "title", "TAG")
 	o.takeBackup()
-	o.call(http.MethodPut, "/v1/replication-factor", cluster.SetReplicas{Replicas: 1}, nil)
+	o.call(http.MethodPut, "/v1/replication-factor", admin.SetReplicas{Replicas: 1}, nil)
 	o.call(http.MethodPost, "/v1/rebalance", nil, nil)
 	o.await("one replica per shard", func() bool {
-		status := o.status()
-		return status.Settled && !slices.ContainsFunc(status.Groups[1:], func(g cluster.GroupReport) bool { return len(g.Replicas) > 1 })
+		report := o.status()
+		return report.Settled && !slices.ContainsFunc(report.Groups[1:], func(g status.GroupReport) bool { return len(g.Replicas) > 1 })
 	})
 	o.fill("archived", 20)
 	earlierKeys := maps.Clone(o.keys)
@@ -404,17 +406,17 @@ func testRecoveryWithoutASurvivor(t *testing.T, spread bool, source cluster.Reco
 	stop := o.keepWriting(alive)
 	defer stop()
 
-	o.expectRefusal(cluster.RecoverRequest{All: true}, "no replica has survived")
-	o.expectRefusal(cluster.RecoverRequest{All: true, Empty: true}, "backup-to may have the shard")
-	begun, q := time.Now(), cluster.RecoverRequest{All: true, FromBackup: true}
-	if source == cluster.FromNothing {
-		q = cluster.RecoverRequest{Shards: dead, Empty: true}
+	o.expectRefusal(status.RecoverRequest{All: true}, "no replica has survived")
+	o.expectRefusal(status.RecoverRequest{All: true, Empty: true}, "backup-to may have the shard")
+	begun, q := time.Now(), status.RecoverRequest{All: true, FromBackup: true}
+	if source == metadata.FromNothing {
+		q = status.RecoverRequest{Shards: dead, Empty: true}
 	}
 	plan := o.recover(q)
 	if len(plan.Shards) != len(dead) || plan.Shards[0].Source != source {
 		t.Errorf("the plan is %+v", plan)
 	}
-	if source == cluster.FromBackup {
+	if source == metadata.FromBackup {
 		dead = nil
 	}
 	o.expectKeys(dead...)
@@ -475,14 +477,14 @@ func TestRecoveryFromBeforeMigrations(t *testing.T) {
 		lost, survivor := o.voters(1)[:2], o.voters(1)[2]
 		survivor.Kill()
 		via := o.lose()
-		for _, m := range []cluster.StartMigration{{From: 1, To: 2, Slots: []cluster.Range{{From: 0, To: 4095}}}, {From: 2, To: 1, Slots: []cluster.Range{{From: 12288, To: 16383}}}} {
+		for _, m := range []admin.StartMigration{{From: 1, To: 2, Slots: []metadata.Range{{From: 0, To: 4095}}}, {From: 2, To: 1, Slots: []metadata.Range{{From: 12288, To: 16383}}}} {
 			check(t, via.call(http.MethodPost, "/v1/migrations", m, nil))
-			o.await("the migration ends", func() bool { status, err := via.status(); return err == nil && len(status.Migrations) == 0 })
+			o.await("the migration ends", func() bool { report, err := via.status(); return err == nil && len(report.Migrations) == 0 })
 		}
 		each(lost, (*Node).Kill)
 		survivor.Start()
 		time.Sleep(5 * time.Second)
-		o.recover(cluster.RecoverRequest{All: true})
+		o.recover(status.RecoverRequest{All: true})
 		o.awaitRedundancy()
 
 		each(lost, (*Node).Start)
@@ -518,13 +520,13 @@ func TestUnfinishedRecoveryIsReplaced(t *testing.T) {
 		o := newOutageTest(t, 5, 1, false, "--backup-to", location, "--backup-log-interval", "1")
 		o.takeBackup()
 		via := o.lose(o.voters(1)[:2]...)
-		plan, err := via.recoverShards(cluster.RecoverRequest{Shards: []uint32{1}, FromBackup: true, AcceptDataLoss: true})
+		plan, err := via.recoverShards(status.RecoverRequest{Shards: []uint32{1}, FromBackup: true, AcceptDataLoss: true})
 		check(t, err)
 		check(t, os.Rename(location, location+"-away"))
 		defer func() { check(t, os.RemoveAll(location+"-away")) }()
 		hasFailed := func() bool {
-			status, _ := via.status()
-			return strings.Contains(status.Verdict, "The recovery of shard 1 has failed")
+			report, _ := via.status()
+			return strings.Contains(report.Verdict, "The recovery of shard 1 has failed")
 		}
 		o.await("the status reports the failure", hasFailed)
 		survivors := o.running()
@@ -532,7 +534,7 @@ func TestUnfinishedRecoveryIsReplaced(t *testing.T) {
 		each(survivors, (*Node).Start)
 		o.await("the recovery continues", hasFailed)
 
-		if again := o.recover(cluster.RecoverRequest{All: true}); again.Shards[0].Source != cluster.FromSurvivor {
+		if again := o.recover(status.RecoverRequest{All: true}); again.Shards[0].Source != metadata.FromSurvivor {
 			t.Errorf("the plans are %+v and %+v", plan, again)
 		}
 		o.expectKeys()
@@ -557,7 +559,7 @@ func testRecoveryOfTheMetaGroup(t *testing.T, spread bool) {
 	time.Sleep(3 * time.Second)
 	lost := o.voters(1)
 	o.lose(lost...)
-	o.expectRefusal(cluster.RecoverRequest{All: true}, "larder cluster recover first")
+	o.expectRefusal(status.RecoverRequest{All: true}, "larder cluster recover first")
 	survivors := o.running()
 	each(survivors, (*Node).Stop)
 
@@ -574,9 +576,9 @@ func testRecoveryOfTheMetaGroup(t *testing.T, spread bool) {
 	each(survivors, (*Node).Start)
 	time.Sleep(10 * time.Second)
 
-	for _, s := range o.recover(cluster.RecoverRequest{All: true, FromBackup: true}).Shards {
+	for _, s := range o.recover(status.RecoverRequest{All: true, FromBackup: true}).Shards {
 		hasSurvivor := slices.ContainsFunc(o.voters(s.Shard), func(n *Node) bool { return n.up })
-		if hasSurvivor != (s.Source == cluster.FromSurvivor) {
+		if hasSurvivor != (s.Source == metadata.FromSurvivor) {
 			t.Errorf("the plan has %+v, and a survivor exists: %t", s, hasSurvivor)
 		}
 	}
@@ -612,10 +614,10 @@ func TestRecoveryOfAShardThatWaitsForAllVoters(t *testing.T) {
 		voters[1].crash(0, 0)
 		voters[0].Start()
 		time.Sleep(5 * time.Second)
-		if status, err := voters[2].status(); !strings.Contains(status.Verdict, "all of its voters answer") || !strings.Contains(status.Verdict, "recover-shard 1") {
-			t.Errorf("the status is %q (%v)", status.Verdict, err)
+		if report, err := voters[2].status(); !strings.Contains(report.Verdict, "all of its voters answer") || !strings.Contains(report.Verdict, "recover-shard 1") {
+			t.Errorf("the status is %q (%v)", report.Verdict, err)
 		}
-		o.recover(cluster.RecoverRequest{Shards: []uint32{1}})
+		o.recover(status.RecoverRequest{Shards: []uint32{1}})
 		o.expectKeys()
 		o.awaitRedundancy()
 	})
@@ -634,7 +636,7 @@ func TestRecoveryWithAStandby(t *testing.T) {
 		for _, o := range []*outageTest{source, standby} {
 			lost := o.voters(1)[:2]
 			o.lose(lost...)
-			o.recover(cluster.RecoverRequest{All: true})
+			o.recover(status.RecoverRequest{All: true})
 			each(lost, (*Node).Start)
 			check(t, o.AwaitHealthy())
 			source.fill(fmt.Sprint("after", len(source.keys[1]), ":"), 5)
@@ -645,7 +647,7 @@ func TestRecoveryWithAStandby(t *testing.T) {
 
 		lost := source.voters(1)[:2]
 		source.lose(lost...)
-		source.recover(cluster.RecoverRequest{Shards: []uint32{1}, Empty: true})
+		source.recover(status.RecoverRequest{Shards: []uint32{1}, Empty: true})
 		standby.await("the standby reports a gap", func() bool { return slices.ContainsFunc(standby.Members, reportsArchiveGap) })
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -115,7 +115,7 @@ func TestPlannedChangesRepeatNoJob(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 		}()
-		move := cluster.MoveDatabasesRequest{PlacementRequest: cluster.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}}
+		move := admin.MoveDatabasesRequest{PlacementRequest: admin.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}}
 		r.call(http.MethodPost, "/v1/placement/move", move, nil)
 		time.Sleep(3 * time.Second)
 		for _, n := range r.Members {

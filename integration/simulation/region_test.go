@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/nodes"
 )
 
@@ -102,7 +102,7 @@ func (r *region) call(method, path string, body, out any) {
 	check(r.t, api.Call(ctx, method, path, body, out))
 }
 
-func (r *region) status() cluster.Report {
+func (r *region) status() status.Report {
 	r.t.Helper()
 	report, err := r.Members[0].status()
 	check(r.t, err)

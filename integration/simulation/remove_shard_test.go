@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // The leader of a shard learns of its removal first, and closes its replica. The others then hold an election.
@@ -13,7 +13,7 @@ func TestRemovalOfAShardIsNoFailover(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 2)
 		r.start()
-		r.migrate(2, 1, cluster.Range{From: 8192, To: 16383})
+		r.migrate(2, 1, metadata.Range{From: 8192, To: 16383})
 		leader := r.metaLeader()
 		r.appoint(2, leader)
 		heal := r.setLinks(LinkState{Delay: 50 * time.Millisecond}, r.links(leader.index, r.others(leader), true, true)...)

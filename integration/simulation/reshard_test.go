@@ -9,7 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -78,15 +80,15 @@ func TestFullCacheGrowsWithoutEvictions(t *testing.T) {
 		r.writeValues("key:", 5<<20)
 		time.Sleep(5 * time.Second)
 		keys := r.keys()
-		r.expectRefusal("of disk space for shard 2: add nodes", http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 2})
+		r.expectRefusal("of disk space for shard 2: add nodes", http.MethodPost, "/v1/reshard", admin.ReshardRequest{Shards: 2})
 
 		r.Members = all
 		r.start()
-		r.call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 4, DryRun: true}, nil)
+		r.call(http.MethodPost, "/v1/reshard", admin.ReshardRequest{Shards: 4, DryRun: true}, nil)
 		if status := r.status(); status.Reshard != nil || len(status.Groups) != 2 || status.Groups[1].Load.Keys != int64(len(keys)) {
 			t.Fatalf("after the dry run: %+v, with the load %+v", status, status.Groups[1].Load)
 		}
-		r.call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 4}, nil)
+		r.call(http.MethodPost, "/v1/reshard", admin.ReshardRequest{Shards: 4}, nil)
 		r.await("no slot has moved", func() bool { return r.status().Reshard.Moved > 0 })
 		leader := r.metaLeader()
 		leader.Kill()
@@ -111,7 +113,7 @@ func TestLostNodeDoesNotOverfillOthers(t *testing.T) {
 		if verdict := r.status().Verdict; !strings.Contains(verdict, "could not be replaced") {
 			t.Errorf("before the loss: %s", verdict)
 		}
-		r.expectRefusal("lacks", http.MethodPost, cluster.NodePath(r.Members[5].addr(clientPort), "/drain"), nil)
+		r.expectRefusal("lacks", http.MethodPost, admin.NodePath(r.Members[5].addr(clientPort), "/drain"), nil)
 		r.Members[5].Kill()
 		time.Sleep(15 * time.Second)
 		if verdict := r.status().Verdict; !strings.Contains(verdict, "needs a new replica, but node") {
@@ -163,14 +165,14 @@ func TestSecondShardNeedsEmptyDatabases(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 1, 1)
 		r.start()
-		r.expectRefusal("has cluster-enabled no", http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 2})
+		r.expectRefusal("has cluster-enabled no", http.MethodPost, "/v1/reshard", admin.ReshardRequest{Shards: 2})
 		r.expect("OK", "SET", "key", "value")
 		r.mustDo("MOVE", "key", "3")
 		r.Members[0].Stop()
 		r.Members[0].extraArgs = []string{"--cluster-enabled", "yes"}
 		r.start()
-		r.expectRefusal("database 3 has keys", http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 2})
-		r.expectRefusal("database 3 has keys", http.MethodPost, "/v1/shards", cluster.AddShards{Count: 1})
+		r.expectRefusal("database 3 has keys", http.MethodPost, "/v1/reshard", admin.ReshardRequest{Shards: 2})
+		r.expectRefusal("database 3 has keys", http.MethodPost, "/v1/shards", metadata.AddShards{Count: 1})
 	})
 }
 
@@ -190,7 +192,7 @@ func TestShardsMergeWithoutClusterMode(t *testing.T) {
 		}
 		r.await("the node does not serve all shards", servesAll)
 		time.Sleep(time.Second) // all shards have a leader
-		r.call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 1}, nil)
+		r.call(http.MethodPost, "/v1/reshard", admin.ReshardRequest{Shards: 1}, nil)
 		r.awaitReshard(1)
 		r.await("the node does not serve all keys", servesAll)
 	})
@@ -226,10 +228,10 @@ func TestFlushCoversTheShardsOfACurrentMaster(t *testing.T) {
 		r.start()
 		lead := func(shard, node int) {
 			t.Helper()
-			status := r.status()
-			i := slices.IndexFunc(status.Nodes, func(n cluster.NodeReport) bool { return r.NodeIndex(n.Client) == node })
-			r.call(http.MethodPut, fmt.Sprintf("/v1/shards/%d/leader", shard), map[string]any{"node": status.Nodes[i].ID}, nil)
-			r.await("the leader has changed", func() bool { return r.status().Groups[shard].Leader == status.Nodes[i].ID })
+			report := r.status()
+			i := slices.IndexFunc(report.Nodes, func(n status.NodeReport) bool { return r.NodeIndex(n.Client) == node })
+			r.call(http.MethodPut, fmt.Sprintf("/v1/shards/%d/leader", shard), map[string]any{"node": report.Nodes[i].ID}, nil)
+			r.await("the leader has changed", func() bool { return r.status().Groups[shard].Leader == report.Nodes[i].ID })
 			time.Sleep(time.Second)
 		}
 		expect := func(node int, want string, command ...string) {
@@ -267,7 +269,7 @@ func testRestartOfFounder(t *testing.T, delay time.Duration) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 1)
 		r.start()
-		move := cluster.MoveDatabasesRequest{PlacementRequest: cluster.PlacementRequest{Databases: keyspace.DatabasesOf(1), Force: true}}
+		move := admin.MoveDatabasesRequest{PlacementRequest: admin.PlacementRequest{Databases: keyspace.DatabasesOf(1), Force: true}}
 		check(t, r.Members[0].call(http.MethodPost, "/v1/placement/move", move, nil))
 		founder := -1
 		for deadline := time.Now().Add(10 * time.Second); founder < 0 && time.Now().Before(deadline); time.Sleep(time.Millisecond) {

@@ -15,7 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -86,8 +87,8 @@ func (s *scale) run() {
 		}
 	}
 	s.measure("a zone is lost: all shards have leaders", func() {
-		s.await("the metadata names only running leaders", func(d *cluster.Document) bool {
-			return !slices.ContainsFunc(d.Shards, func(sh cluster.Shard) bool { return d.Node(sh.Leader).Zone == "zone1" })
+		s.await("the metadata names only running leaders", func(d *metadata.Cluster) bool {
+			return !slices.ContainsFunc(d.Shards, func(sh metadata.Shard) bool { return d.Node(sh.Leader).Zone == "zone1" })
 		})
 	})
 	s.measure("all replicas are replaced", func() { s.await("the other zones have all replicas", isSettled(left)) })
@@ -99,9 +100,9 @@ func (s *scale) run() {
 
 // isSettled returns a predicate on the cluster metadata: the given number of nodes has replicas, and the planner has no
 // work left.
-func isSettled(up int) func(*cluster.Document) bool {
-	return func(d *cluster.Document) bool {
-		holders := map[cluster.NodeID]bool{}
+func isSettled(up int) func(*metadata.Cluster) bool {
+	return func(d *metadata.Cluster) bool {
+		holders := map[metadata.NodeID]bool{}
 		for _, sh := range d.Shards {
 			if !sh.Born || len(sh.Replicas) != d.ReplicationFactor || sh.Leader != sh.Replicas[0] {
 				return false
@@ -110,7 +111,7 @@ func isSettled(up int) func(*cluster.Document) bool {
 				holders[id] = true
 			}
 		}
-		planner := cluster.Planner{}
+		planner := plan.Planner{}
 		planner.EnsureDefaults()
 		if len(holders) != up || len(d.Moves) > 0 {
 			return false
@@ -121,15 +122,15 @@ func isSettled(up int) func(*cluster.Document) bool {
 }
 
 // metadata returns the cluster metadata, or nil if the first node does not respond.
-func (s *scale) metadata() *cluster.Document {
-	d := new(cluster.Document)
+func (s *scale) metadata() *metadata.Cluster {
+	d := new(metadata.Cluster)
 	if s.Members[0].call(http.MethodGet, "/v1/document", nil, d) != nil {
 		return nil
 	}
 	return d
 }
 
-func (s *scale) await(what string, done func(*cluster.Document) bool) {
+func (s *scale) await(what string, done func(*metadata.Cluster) bool) {
 	for deadline := time.Now().Add(10 * time.Minute); ; time.Sleep(250 * time.Millisecond) {
 		d := s.metadata()
 		if d != nil && done(d) {
@@ -172,14 +173,14 @@ func (s *scale) checkBalance() {
 	if d == nil {
 		s.t.Fatal("the first node does not answer")
 	}
-	held, led := map[cluster.NodeID]int{}, map[cluster.NodeID]int{}
+	held, led := map[metadata.NodeID]int{}, map[metadata.NodeID]int{}
 	for _, sh := range d.Shards {
-		led[sh.Leader] += cluster.CountSlots(sh.Slots)
+		led[sh.Leader] += metadata.CountSlots(sh.Slots)
 		for _, id := range sh.Replicas {
-			held[id] += cluster.CountSlots(sh.Slots)
+			held[id] += metadata.CountSlots(sh.Slots)
 		}
 	}
-	oneShard, average := float64(cluster.Slots/len(d.Shards)+1), float64(cluster.Slots)/float64(len(held))
+	oneShard, average := float64(metadata.Slots/len(d.Shards)+1), float64(metadata.Slots)/float64(len(held))
 	maxHeld, maxLed := float64(slices.Max(slices.Collect(maps.Values(held)))), float64(slices.Max(slices.Collect(maps.Values(led))))
 	s.t.Logf("the fullest of %d nodes holds %.2f and leads %.2f times the average of slots", len(held), maxHeld/average/3, maxLed/average)
 	if maxHeld > 1.1*3*average+oneShard || maxLed > 1.1*average+oneShard {

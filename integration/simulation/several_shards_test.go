@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/integration/history"
 	"github.com/larder-db/larder/internal/test/long"
@@ -17,8 +17,8 @@ func startSpread(t *testing.T, directives ...string) *region {
 	r := newRegion(t, 3, 1, append(directives, "--replace-after", "0")...)
 	r.reshards = true
 	r.start()
-	database := cluster.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}
-	r.call(http.MethodPost, "/v1/placement/spread", cluster.SpreadDatabasesRequest{PlacementRequest: database, Shards: 2, SplitTransactions: true}, nil)
+	database := admin.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}
+	r.call(http.MethodPost, "/v1/placement/spread", admin.SpreadDatabasesRequest{PlacementRequest: database, Shards: 2, SplitTransactions: true}, nil)
 	r.await("the database is spread", func() bool {
 		status := r.status()
 		return status.Reshard == nil && len(status.Groups) > 2

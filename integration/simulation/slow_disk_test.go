@@ -11,7 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/plan"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -90,10 +91,10 @@ func TestClusterGetsAroundTheLeadersDisk(t *testing.T) {
 				}
 				term := r.shardTerm()
 				undo()
-				if time.Sleep(30 * time.Second); r.shardTerm() != term || victim.info("larder_fitness") != string(cluster.UnfitRecovering) {
+				if time.Sleep(30 * time.Second); r.shardTerm() != term || victim.info("larder_fitness") != string(plan.UnfitRecovering) {
 					t.Error("the disk is trusted again too soon")
 				}
-				r.await("the node is fit again", func() bool { return victim.info("larder_fitness") == string(cluster.Fit) })
+				r.await("the node is fit again", func() bool { return victim.info("larder_fitness") == string(plan.Fit) })
 			})
 		})
 	}
@@ -140,7 +141,7 @@ func TestShardReturnsOnlyToAFitNode(t *testing.T) {
 
 		r.broadcast("CONFIG", "SET", "leader-balancing", "no")
 		restart()
-		if time.Sleep(8 * time.Second); preferred.IsLeader() || preferred.info("larder_fitness") != string(cluster.Fit) {
+		if time.Sleep(8 * time.Second); preferred.IsLeader() || preferred.info("larder_fitness") != string(plan.Fit) {
 			t.Error("without balancing, the shard has returned, or the node is not fit")
 		}
 		r.call(http.MethodPut, "/v1/shards/1/leader", map[string]string{"node": preferred.addr(clientPort)}, nil)
@@ -184,8 +185,8 @@ func TestLeadershipWaitsForSearchIndexes(t *testing.T) {
 		time.Sleep(500 * time.Millisecond)
 		r.transferLeadership(target)
 		time.Sleep(500 * time.Millisecond) // the read is not overdue yet
-		if status := r.status(); !leader.IsLeader() || !slices.ContainsFunc(status.Nodes, func(n cluster.NodeReport) bool {
-			return n.Health.Fitness == cluster.UnfitIndexing
+		if report := r.status(); !leader.IsLeader() || !slices.ContainsFunc(report.Nodes, func(n status.NodeReport) bool {
+			return n.Health.Fitness == plan.UnfitIndexing
 		}) {
 			t.Error("the shard has moved to a node that is building an index, or no node reports that")
 		}

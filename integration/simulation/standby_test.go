@@ -15,7 +15,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -48,9 +49,9 @@ func (r *region) catchUp() {
 	r.await("the standby catches up", func() bool { return r.standbyTime() > now })
 }
 
-func (r *region) promote(force bool) (p cluster.Promotion) {
+func (r *region) promote(force bool) (p metadata.Promotion) {
 	r.t.Helper()
-	r.call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{Force: force, KeepSource: true}, &p)
+	r.call(http.MethodPost, "/v1/promote", admin.PromoteRequest{Force: force, KeepSource: true}, &p)
 	return p
 }
 
@@ -279,9 +280,9 @@ func TestStandbyHasTheStateOfItsSource(t *testing.T) {
 }
 
 // migrate migrates slots, and waits for the end of the migration.
-func (r *region) migrate(from, to uint32, slots ...cluster.Range) {
+func (r *region) migrate(from, to uint32, slots ...metadata.Range) {
 	r.t.Helper()
-	r.call(http.MethodPost, "/v1/migrations", cluster.MigrateSlots{From: from, To: to, Slots: slots}, nil)
+	r.call(http.MethodPost, "/v1/migrations", metadata.MigrateSlots{From: from, To: to, Slots: slots}, nil)
 	r.await("the migration ends", func() bool { return len(r.status().Migrations) == 0 })
 }
 
@@ -313,10 +314,10 @@ func TestStandbyFollowsShards(t *testing.T) {
 		}
 		source.expect("OK", "SET", "a", "1") // in shard 2
 		source.expect("OK", "SET", "b", "1") // in shard 1
-		source.call(http.MethodPost, "/v1/shards", cluster.AddShards{Count: 1}, nil)
+		source.call(http.MethodPost, "/v1/shards", metadata.AddShards{Count: 1}, nil)
 		source.await("the new shard is bootstrapped", func() bool { return source.status().Settled })
 		for _, slot := range []uint16{keyspace.Slot([]byte("b")), keyspace.FollowSlot()} { // the second holds a shard's position in the source's log
-			source.migrate(1+uint32(slot/(keyspace.SlotCount/2)), 3, cluster.Range{From: slot, To: slot})
+			source.migrate(1+uint32(slot/(keyspace.SlotCount/2)), 3, metadata.Range{From: slot, To: slot})
 		}
 		same()
 

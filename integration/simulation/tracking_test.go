@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -13,7 +13,7 @@ func TestReadDuringOwnSplitWriteStaysTracked(t *testing.T) {
 		r := newRegion(t, 3, 1)
 		r.reshards = true
 		r.start()
-		spread := cluster.SpreadDatabasesRequest{PlacementRequest: cluster.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}, Shards: 3}
+		spread := admin.SpreadDatabasesRequest{PlacementRequest: admin.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}, Shards: 3}
 		r.call(http.MethodPost, "/v1/placement/spread", spread, nil)
 		r.await("the database is spread", func() bool {
 			status := r.status()

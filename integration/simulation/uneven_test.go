@@ -8,7 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -25,16 +26,16 @@ var shardTags = map[int]string{1: "{b}", 2: "{a}"}
 func newUnevenRegion(t *testing.T, directives ...string) *unevenRegion {
 	r := &unevenRegion{region: newRegion(t, 4, 2, directives...)}
 	r.start()
-	leaders := map[uint32]cluster.NodeID{}
-	var status cluster.Report
+	leaders := map[uint32]metadata.NodeID{}
+	var report status.Report
 	r.await("each node has a replica", func() bool {
-		status = r.status()
-		return len(status.Moves) == 0 && !slices.ContainsFunc(status.Nodes, func(n cluster.NodeReport) bool { return n.Replicas == 0 })
+		report = r.status()
+		return len(report.Moves) == 0 && !slices.ContainsFunc(report.Nodes, func(n status.NodeReport) bool { return n.Replicas == 0 })
 	})
-	holds := func(shard int, node cluster.NodeID) bool {
-		return slices.ContainsFunc(status.Groups[shard].Replicas, func(replica cluster.ReplicaReport) bool { return replica.Node == node })
+	holds := func(shard int, node metadata.NodeID) bool {
+		return slices.ContainsFunc(report.Groups[shard].Replicas, func(replica status.ReplicaReport) bool { return replica.Node == node })
 	}
-	for _, n := range status.Nodes {
+	for _, n := range report.Nodes {
 		if !holds(2, n.ID) {
 			leaders[1] = n.ID
 		} else if holds(1, n.ID) {

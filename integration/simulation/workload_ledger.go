@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/integration/history"
 )
 
@@ -231,25 +232,25 @@ func borrowShard(r *Run, s history.Step, rng *rand.Rand) (string, func()) {
 		return "leave the topology to the reshard operations", noUndo
 	}
 	via, begun := r.source.adminNode(s), time.Now()
-	status, err := via.awaitMigrations(func(cluster.GroupReport) bool { return true })
+	report, err := via.awaitMigrations(func(status.GroupReport) bool { return true })
 	if err == nil {
-		err = via.call(http.MethodPost, "/v1/shards", cluster.AddShards{Count: 1}, nil)
+		err = via.call(http.MethodPost, "/v1/shards", metadata.AddShards{Count: 1}, nil)
 	}
 	if err != nil {
 		return fmt.Sprintf("%s %s: %v", skipped, description, err), noUndo
 	}
-	from, slots := longestRange(status)
+	from, slots := longestRange(report)
 	var added uint32
 	err = eventually("the added shard gets no slots", func() error {
-		status, err := via.status()
-		if err != nil || len(status.Groups) <= r.source.shards+1 {
+		report, err := via.status()
+		if err != nil || len(report.Groups) <= r.source.shards+1 {
 			return errors.Join(err, errors.New("it is not listed"))
 		}
-		added = status.Groups[len(status.Groups)-1].Group
-		if len(status.Groups[len(status.Groups)-1].Slots) > 0 {
+		added = report.Groups[len(report.Groups)-1].Group
+		if len(report.Groups[len(report.Groups)-1].Slots) > 0 {
 			return nil
 		}
-		from, slots = longestRange(status)
+		from, slots = longestRange(report)
 		return via.migrateAndWait(from, added, slots)
 	})
 	time.Sleep(time.Duration(rng.IntN(4000)) * time.Millisecond)
@@ -259,12 +260,12 @@ func borrowShard(r *Run, s history.Step, rng *rand.Rand) (string, func()) {
 		time.AfterFunc(2*s.Duration, func() { d.outages.Add(-1) })
 	}
 	err = errors.Join(err, eventually("the added shard cannot be removed", func() error {
-		status, err := via.awaitMigrations(func(cluster.GroupReport) bool { return true })
-		i := slices.IndexFunc(status.Groups, func(g cluster.GroupReport) bool { return g.Group == added })
+		report, err := via.awaitMigrations(func(status.GroupReport) bool { return true })
+		i := slices.IndexFunc(report.Groups, func(g status.GroupReport) bool { return g.Group == added })
 		if err != nil || i < 0 {
 			return err
 		}
-		for _, slots := range status.Groups[i].Slots {
+		for _, slots := range report.Groups[i].Slots {
 			err = errors.Join(err, via.migrateAndWait(added, from, slots))
 		}
 		return errors.Join(err, via.call(http.MethodDelete, fmt.Sprint("/v1/shards/", added), nil, nil))

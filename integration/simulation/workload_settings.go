@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 const (
@@ -38,7 +38,7 @@ func (w *sharedSettings) change() error {
 
 func (w *sharedSettings) verify() error {
 	return eventually("the nodes differ in a shared directive", func() error {
-		var d cluster.Document
+		var d metadata.Cluster
 		if err := w.owner.source.Members[0].call(http.MethodGet, "/v1/document", nil, &d); err != nil {
 			return err
 		}

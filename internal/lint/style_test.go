@@ -102,7 +102,15 @@ var layers = []layer{
 	{dir: "server/internal/observe/waits", imports: []string{"server/internal/work"}},
 	{dir: "server/internal/work", imports: []string{"server/internal/limits/governor"}},
 	{dir: "server", imports: []string{"backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "internal/diagnostics"}, within: true},
-	{dir: "backup", imports: []string{"cluster", "snapshot", "engine"}, within: true},
+	{dir: "backup", imports: []string{"cluster/metadata", "cluster/logstream", "snapshot", "engine"}, within: true},
+	{dir: "cluster/internal/autobalance"},
+	{dir: "cluster/internal/clustertest", imports: []string{"cluster/metadata", "engine"}},
+	{dir: "cluster/logstream", imports: []string{"aof"}},
+	{dir: "cluster/metadata", imports: []string{"cluster/internal/autobalance", "engine"}},
+	{dir: "cluster/plan", imports: []string{"cluster/metadata", "cluster/internal/autobalance", "raftfsm/condition", "engine"}},
+	{dir: "cluster/status", imports: []string{"cluster/metadata", "cluster/plan", "cluster/internal/autobalance", "raftfsm/condition", "engine"}},
+	{dir: "cluster/control", imports: []string{"cluster/metadata", "cluster/plan", "cluster/status", "cluster/logstream", "raftfsm", "engine"}},
+	{dir: "cluster/agent", imports: []string{"cluster/metadata", "cluster/plan", "cluster/status", "cluster/control", "cluster/internal/autobalance", "raftfsm", "engine"}},
 	{dir: "cluster", imports: []string{"raftfsm", "snapshot", "aof", "engine"}, within: true},
 	{dir: "raftfsm/reads"},
 	{dir: "raftfsm/condition"},
@@ -142,7 +150,7 @@ var leafPackages = []string{"internal/lock", "internal/httpserver", "internal/ke
 var testSupport = []string{"internal/test/crashtest", "internal/test/storetest", "internal/test/testcert", "internal/test/damage", "internal/test/heapsize", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/workloads", "internal/test/writeback"}
 
 // fixtures lists the packages that tests may import although they import production code.
-var fixtures = []string{"internal/test/buckettest", "internal/test/servertest"}
+var fixtures = []string{"cluster/internal/clustertest", "internal/test/buckettest", "internal/test/servertest"}
 
 // deterministicDirs must have their clocks and random sources injected, so that a replay repeats the original run.
 var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup", "server/internal/limits/governor", "server/internal/observe/waits"}
@@ -273,6 +281,23 @@ func TestImportsRunDownward(t *testing.T) {
 				continue
 			}
 			t.Errorf("%s imports %s, which its layer does not allow", s.path, to)
+		}
+	}
+}
+
+// pureDirs lists the packages that do no I/O.
+var pureDirs = []string{"cluster/metadata", "cluster/plan", "cluster/status", "cluster/internal/autobalance"}
+
+func TestPurePackagesDoNoIO(t *testing.T) {
+	forbidden := []string{"context", "net/http", "os", "log/slog", "github.com/hashicorp/raft", module + "/raftfsm"}
+	for _, s := range sources(t) {
+		if s.isTest || !slices.Contains(pureDirs, path.Dir(s.path)) {
+			continue
+		}
+		for _, imported := range s.imports(t) {
+			if slices.Contains(forbidden, imported) {
+				t.Errorf("%s imports %s, but its package must do no I/O", s.path, imported)
+			}
 		}
 	}
 }

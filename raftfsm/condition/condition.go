@@ -2,7 +2,7 @@
 //
 // A replica's condition is a Set of flags, which is empty if nothing is wrong. The table in this file lists what each flag
 // forbids; a set forbids whatever any of its flags does. Other packages only raise flags and ask the methods of Set: package
-// raftfsm for Raft's messages, and package cluster for transfers, membership changes, probes, the pre-stop hook and the status.
+// raftfsm for Raft's messages, and the packages of cluster for transfers, membership changes, probes, the pre-stop hook and the status.
 //
 // The answers are the methods MayVote, MayCampaign, MayLead with MayServe, MayReadAsFollower, MustHandOver, MayReplace and
 // Available. They apply within these rules of the protocol, which no flag changes:

@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/aof"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/internal/sys/fsutil"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
@@ -145,7 +145,7 @@ const BootTimeFile = "boot-time"
 // IsStartFile reports whether a starting node creates the named file before it has any data.
 func IsStartFile(name string) bool {
 	switch name {
-	case lockFile, ReserveName, cluster.TokenFileName:
+	case lockFile, ReserveName, admin.TokenFileName:
 		return true
 	}
 	isTemporaryIdentity := strings.HasPrefix(name, IdentityFile+".")

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/sys/fsutil"
@@ -99,13 +99,13 @@ func (d Dir) markLogLost() (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, stable.Close()) }()
-	if raftfsm.StoredMembership(stable.Group(cluster.MetaGroup)) != raftfsm.HasVoters || slices.ContainsFunc(shards, func(id uint32) bool {
+	if raftfsm.StoredMembership(stable.Group(metadata.MetaGroup)) != raftfsm.HasVoters || slices.ContainsFunc(shards, func(id uint32) bool {
 		m := raftfsm.StoredMembership(stable.Group(id))
 		return m == raftfsm.Alone || m == raftfsm.HasLearners
 	}) {
 		return errOnlyLog
 	}
-	for _, id := range append(shards, cluster.MetaGroup) {
+	for _, id := range append(shards, metadata.MetaGroup) {
 		if err := raftfsm.MarkLogLost(stable.Group(id)); err != nil {
 			return err
 		}

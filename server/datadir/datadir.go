@@ -28,7 +28,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // Dir is a data directory.
@@ -69,7 +69,7 @@ func ShardName(id uint32) string { return shardPrefix + strconv.FormatUint(uint6
 
 // GroupName returns the name of the store directory of a shard or the meta group.
 func GroupName(id uint32) string {
-	if id == cluster.MetaGroup {
+	if id == metadata.MetaGroup {
 		return MetaName
 	}
 	return ShardName(id)

@@ -7,7 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -19,7 +20,7 @@ type MemberState struct {
 	// Node and Cluster are the identity to which the state belongs. A recovery changes that.
 	Node    string `json:"node"`
 	Cluster string `json:"cluster"`
-	// Generation is at least the node's cluster.Node.Generation, unless the directory is an outdated copy.
+	// Generation is at least the node's metadata.Node.Generation, unless the directory is an outdated copy.
 	Generation int64 `json:"generation,omitempty"`
 	// Refusal is the error with which the directory was refused as a copy, and RefusalID a random name for that event.
 	Refusal   string `json:"refusal,omitempty"`
@@ -29,13 +30,13 @@ type MemberState struct {
 	// WasCalled is set if the node has stopped because another cluster has a member at its address.
 	WasCalled bool `json:"was_called,omitempty"`
 	// Peers are the cluster addresses of the other nodes, as of version PeersVersion of the metadata.
-	Peers        map[cluster.NodeID]string `json:"peers,omitempty"`
-	PeersVersion uint64                    `json:"peers_version,omitempty"`
+	Peers        map[metadata.NodeID]string `json:"peers,omitempty"`
+	PeersVersion uint64                     `json:"peers_version,omitempty"`
 	// PeerGenerations has the generations of those nodes that have restarted, as of the same version.
-	PeerGenerations map[cluster.NodeID]int64 `json:"peer_generations,omitempty"`
+	PeerGenerations map[metadata.NodeID]int64 `json:"peer_generations,omitempty"`
 	// Steps rises every few seconds while the node applies entries. PeerProgress has what other nodes have reported of theirs.
-	Steps        int64                               `json:"steps,omitempty"`
-	PeerProgress map[cluster.NodeID]cluster.Progress `json:"peer_progress,omitempty"`
+	Steps        int64                                `json:"steps,omitempty"`
+	PeerProgress map[metadata.NodeID]control.Progress `json:"peer_progress,omitempty"`
 }
 
 // LoadMemberState returns the state that a data directory has for an identity. It is empty if there is none, or if the file

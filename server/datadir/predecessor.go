@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -36,8 +36,8 @@ func LoadPredecessor(dir, clusterID string) string {
 // metadata has those only at feature level 14 and above.
 const originFile = IdentityFile + "-origin"
 
-// SaveOriginPositions records the cluster.Origin.Shards of a cluster.
-func SaveOriginPositions(dir, clusterID string, positions map[uint32]cluster.Position) error {
+// SaveOriginPositions records the metadata.Origin.Shards of a cluster.
+func SaveOriginPositions(dir, clusterID string, positions map[uint32]metadata.Position) error {
 	text, err := json.Marshal(positions)
 	if err == nil {
 		err = config.ReplaceFile(filepath.Join(dir, originFile), clusterID+" "+string(text))
@@ -50,8 +50,8 @@ func SaveOriginPositions(dir, clusterID string, positions map[uint32]cluster.Pos
 
 // LoadOrigin returns what SavePredecessor and SaveOriginPositions have recorded for a cluster. It returns the zero value if the
 // positions cannot be read, because the predecessor alone would mean that the shards have continued their logs.
-func LoadOrigin(dir, clusterID string) cluster.Origin {
-	o := cluster.Origin{Cluster: LoadPredecessor(dir, clusterID)}
+func LoadOrigin(dir, clusterID string) metadata.Origin {
+	o := metadata.Origin{Cluster: LoadPredecessor(dir, clusterID)}
 	text, err := os.ReadFile(filepath.Join(dir, originFile))
 	if os.IsNotExist(err) {
 		return o
@@ -61,7 +61,7 @@ func LoadOrigin(dir, clusterID string) cluster.Origin {
 		return o
 	}
 	if owner != clusterID || json.Unmarshal([]byte(positions), &o.Shards) != nil {
-		return cluster.Origin{}
+		return metadata.Origin{}
 	}
 	return o
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/sys/fsutil"
 	"github.com/larder-db/larder/raftfsm"
@@ -84,7 +84,7 @@ func (d Dir) RepairLog(replace bool) (losses []LogLoss, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, group := range append([]uint32{cluster.MetaGroup}, groups...) {
+	for _, group := range append([]uint32{metadata.MetaGroup}, groups...) {
 		switch stable := votes.Group(group); raftfsm.StoredMembership(stable) {
 		case raftfsm.HasLearners:
 			err = errors.New("another node has a copy of this node's log: run `larder cluster recover` there, and let this node join it with an empty data directory")
@@ -151,7 +151,7 @@ func (d Dir) copyEntries(from *aof.Salvage, log *aof.Log, group uint32) (loss Lo
 	}
 	loss.Group = group
 	loss.Last, loss.Known, err = from.Entries(uint64(group), checkpoint.Index, checkpoint.Term, func(l *raft.Log) error { return to.StoreLog(l) })
-	if err == nil && (loss.Last == 0 || group == cluster.MetaGroup && loss.Last < loss.Known) {
+	if err == nil && (loss.Last == 0 || group == metadata.MetaGroup && loss.Last < loss.Known) {
 		err = fmt.Errorf("the log has lost the cluster metadata or the first entry of a shard; %s", raftfsm.ReplaceDataDirectory)
 	}
 	return loss, err

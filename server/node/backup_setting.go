@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/larder-db/larder/cluster/plan"
 )
 
 const (
@@ -16,7 +18,7 @@ const (
 // IsBackupSettingPending reports whether the setting BACKUP of a database is not in force yet, as far as this node knows.
 func (n *Node) IsBackupSettingPending(db int) bool {
 	v := n.Member.View()
-	return v != nil && v.Metadata.IsBackupSettingPending(db)
+	return v != nil && plan.IsBackupSettingPending(v.Metadata, db)
 }
 
 // AwaitBackupSetting waits until a database has moved to the shards that its setting BACKUP requires, or stop is closed.
@@ -25,7 +27,7 @@ func (n *Node) AwaitBackupSetting(db int, stop <-chan struct{}) error {
 	defer cancel()
 	lastBusy := time.Now()
 	for v := range n.Member.Meta.Load().Views(ctx, backupMovePollInterval) {
-		if !v.Metadata.IsBackupSettingPending(db) {
+		if !plan.IsBackupSettingPending(v.Metadata, db) {
 			return nil
 		}
 		if len(v.Metadata.Migrations) > 0 {

@@ -5,7 +5,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/datadir"
@@ -59,17 +61,17 @@ func (h serviceHost) ID() string                           { return h.node.Membe
 func (h serviceHost) ClusterID() string                    { return h.node.Member.ClusterID() }
 func (h serviceHost) Now() time.Time                       { return h.node.services.clock.Now() }
 func (h serviceHost) NewToken() string                     { return datadir.RandomHex() }
-func (h serviceHost) View() *cluster.View                  { return h.node.Member.View() }
-func (h serviceHost) Meta() *cluster.Meta                  { return h.node.Member.Meta.Load() }
-func (h serviceHost) Source() cluster.Source               { return h.node.Member.backupSource() }
-func (h serviceHost) LeaderLog(id uint32) cluster.ShardLog { return h.node.Member.LeaderLog(id) }
+func (h serviceHost) View() *metadata.View                 { return h.node.Member.View() }
+func (h serviceHost) Meta() *control.Meta                  { return h.node.Member.Meta.Load() }
+func (h serviceHost) Source() control.Source               { return h.node.Member.backupSource() }
+func (h serviceHost) LeaderLog(id uint32) control.ShardLog { return h.node.Member.LeaderLog(id) }
 func (h serviceHost) NewTask(k work.Kind) *work.Task       { return h.node.newTask(k) }
 func (h serviceHost) Network() peer.Network                { return h.node.options.Network }
 func (h serviceHost) Uptime() time.Duration                { return process.Uptime() }
 func (h serviceHost) UnarchivedLogLimit() int64            { return h.node.unarchivedLogLimit() }
 
-func (h serviceHost) Origin() cluster.Origin {
-	var d *cluster.Document
+func (h serviceHost) Origin() metadata.Origin {
+	var d *metadata.Cluster
 	if v := h.View(); v != nil {
 		d = v.Metadata
 	}
@@ -96,11 +98,11 @@ func (h serviceHost) LeadsMeta() bool {
 	return meta != nil && meta.Leads()
 }
 
-func (h serviceHost) LatestView(ctx context.Context) (*cluster.View, error) {
+func (h serviceHost) LatestView(ctx context.Context) (*metadata.View, error) {
 	return h.Meta().Latest(ctx)
 }
 
-func (h serviceHost) Statuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {
+func (h serviceHost) Statuses(ctx context.Context, v *metadata.View) []status.NodeStatus {
 	return h.node.Member.CollectStatuses(ctx, v)
 }
 

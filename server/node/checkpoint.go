@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm"
@@ -126,7 +126,7 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 			o.IndexingWork = sh.Search.WorkSinceCheckpoint()
 		}
 		o.Log = sh.Group.LogSinceCheckpoint()
-		o.OnlyMetadata = sh.ID == cluster.MetaGroup && sh.Group.IsSoleVoter() && !sh.Node.space.Decision().Full
+		o.OnlyMetadata = sh.ID == metadata.MetaGroup && sh.Group.IsSoleVoter() && !sh.Node.space.Decision().Full
 		o.Scheduled = o.Scheduled || v.CheckpointInterval > 0 && now.Sub(last) > v.CheckpointInterval
 	}
 	return o.CheckpointDue()

@@ -6,7 +6,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/condition"
@@ -55,18 +56,18 @@ func (n *Node) clockDir() string {
 // clockHost implements clock.Node, which documents its methods.
 type clockHost struct{ node *Node }
 
-func (h clockHost) ID() cluster.NodeID     { return cluster.NodeID(h.node.Member.ID.Node) }
-func (h clockHost) View() *cluster.View    { return h.node.Member.View() }
+func (h clockHost) ID() metadata.NodeID    { return metadata.NodeID(h.node.Member.ID.Node) }
+func (h clockHost) View() *metadata.View   { return h.node.Member.View() }
 func (h clockHost) Skipped() time.Duration { return h.node.options.Embedded.Skipped() }
 
-func (h clockHost) MetaMembers() (nodes []cluster.Node) {
+func (h clockHost) MetaMembers() (nodes []metadata.Node) {
 	meta := h.node.Member.metaShard.Load()
 	if meta == nil || !meta.Use() {
 		return nil
 	}
 	defer meta.Unuse()
 	for _, s := range meta.Group.LoggedServers() {
-		nodes = append(nodes, cluster.Node{ID: cluster.NodeID(s.ID), Peer: raftfsm.DialAddress(s.Address)})
+		nodes = append(nodes, metadata.Node{ID: metadata.NodeID(s.ID), Peer: raftfsm.DialAddress(s.Address)})
 	}
 	return nodes
 }
@@ -75,7 +76,7 @@ func (h clockHost) EachShard(visit func(*local.Shard)) {
 	h.node.Each(func(sh *Shard) { visit(&sh.core) })
 }
 
-func (h clockHost) ReadClock(ctx context.Context, address string, id cluster.NodeID) (*cluster.ClockReading, error) {
+func (h clockHost) ReadClock(ctx context.Context, address string, id metadata.NodeID) (*control.ClockReading, error) {
 	core := h.node.Member.Member
 	return core.Client.ReadClock(ctx, cmp.Or(core.PeerAddress(id), address), id)
 }

@@ -4,7 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/limits/eviction"
@@ -23,7 +24,7 @@ func (n *Node) ExceededTime() (total, current time.Duration) { return n.evictor.
 func (n *Node) ResetEvictions() { n.evictor.ResetStats() }
 
 // Databases returns the databases that have settings, as far as this node knows.
-func (n *Node) Databases() []cluster.DatabaseConfig { return n.databases.Databases() }
+func (n *Node) Databases() []metadata.DatabaseConfig { return n.databases.Databases() }
 
 // DatabaseUsage returns the usage of all databases. It does not wait for long log entries.
 func (n *Node) DatabaseUsage() [keyspace.Databases]eviction.DatabaseUsage {
@@ -71,12 +72,12 @@ func (h evictionHost) DivideMemory()                         { h.memory.Divide()
 func (h evictionHost) PolicyChanged(old, p *eviction.Policy) { h.memory.ApplyPolicy(old, p) }
 func (h evictionHost) Neighbors() eviction.Neighbors         { return h.Member.Member }
 func (h evictionHost) ID() string                            { return h.Member.ID.Node }
-func (h evictionHost) Meta() *cluster.Meta                   { return h.Member.Meta.Load() }
-func (h evictionHost) LocalLog(id uint32) cluster.ShardLog   { return h.Member.LocalLog(id) }
-func (h evictionHost) LeaderLog(id uint32) cluster.ShardLog  { return h.Member.LeaderLog(id) }
+func (h evictionHost) Meta() *control.Meta                   { return h.Member.Meta.Load() }
+func (h evictionHost) LocalLog(id uint32) control.ShardLog   { return h.Member.LocalLog(id) }
+func (h evictionHost) LeaderLog(id uint32) control.ShardLog  { return h.Member.LeaderLog(id) }
 func (h evictionHost) RefreshPolicy()                        { h.evictor.RefreshPolicy() }
 
-func (h evictionHost) Metadata() *cluster.Document {
+func (h evictionHost) Metadata() *metadata.Cluster {
 	if h.Member != nil {
 		if v := h.Member.View(); v != nil {
 			return v.Metadata

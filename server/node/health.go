@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/clustering/health"
 	"github.com/larder-db/larder/server/internal/local"
@@ -36,8 +36,8 @@ func (n *Node) newHealthTracker() *health.Tracker {
 // healthHost implements health.Node, which documents its methods.
 type healthHost struct{ node *Node }
 
-func (h healthHost) View() *cluster.View            { return h.node.Member.View() }
-func (h healthHost) Unresponsive() []cluster.NodeID { return h.node.Member.Unresponsive() }
+func (h healthHost) View() *metadata.View            { return h.node.Member.View() }
+func (h healthHost) Unresponsive() []metadata.NodeID { return h.node.Member.Unresponsive() }
 
 func (h healthHost) Groups() (list []*local.Shard) {
 	for _, sh := range h.node.All() {

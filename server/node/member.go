@@ -13,7 +13,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/agent"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/internal/httpserver"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
@@ -37,7 +41,7 @@ type Member struct {
 	control   *httpserver.Server
 	admin     adminport.Server
 	metaShard atomic.Pointer[Shard] // this node's replica of the meta group
-	agent     *cluster.Agent
+	agent     *agent.Agent
 	recovery  *shardrecovery.Service
 
 	Founding sync.Map           // set of IDs of shards bootstrapped here that the metadata does not list as born yet
@@ -52,7 +56,7 @@ type Member struct {
 	exports        atomic.Int32 // number of snapshots open for export
 
 	wakeReplicas     chan struct{} // wakes reconcileReplicas
-	elected          chan struct{} // see cluster.AgentOptions.Elected
+	elected          chan struct{} // see agent.Options.Elected
 	cannotMoveStores atomic.Bool   // a received store could not be put in place, so replicas ask for records
 }
 
@@ -70,7 +74,7 @@ func newMember(n *Node) *Member {
 func (n *Node) openMember(ctx context.Context) error {
 	m, v := newMember(n), n.config.Load()
 	n.Member = m
-	alone := raftfsm.StoredMembership(n.data.stable.Group(cluster.MetaGroup)) <= raftfsm.Alone
+	alone := raftfsm.StoredMembership(n.data.stable.Group(metadata.MetaGroup)) <= raftfsm.Alone
 	if err := m.Prepare(ctx, v, alone); err != nil {
 		return err
 	}
@@ -83,8 +87,8 @@ func (n *Node) openMember(ctx context.Context) error {
 	if err := m.Listen(v, &n.Certificates); err != nil {
 		return err
 	}
-	n.services.events.Connect(eventlog.Peers{Self: cluster.NodeID(m.ID.Node), View: m.View, Exchange: m.exchangeEvents})
-	n.deliveries.outbox = redelivery.NewOutbox(cluster.NodeID(m.ID.Node), n.Random())
+	n.services.events.Connect(eventlog.Peers{Self: metadata.NodeID(m.ID.Node), View: m.View, Exchange: m.exchangeEvents})
+	n.deliveries.outbox = redelivery.NewOutbox(metadata.NodeID(m.ID.Node), n.Random())
 	m.serveControl()
 	if !alone {
 		if err := m.CheckNotCopy(ctx); err != nil {
@@ -95,7 +99,7 @@ func (n *Node) openMember(ctx context.Context) error {
 		return err
 	}
 	n.services.health.Mismatched = m.IsMismatched
-	if n.services.health.Start(m.Client, cluster.NodeID(m.ID.Node), m.Restarted()); !n.options.OpensPortsLater {
+	if n.services.health.Start(m.Client, metadata.NodeID(m.ID.Node), m.Restarted()); !n.options.OpensPortsLater {
 		n.services.health.MarkServing()
 	}
 	if err := background.LogIfSlow(n.log, "loading the cluster metadata", func() error { return m.loadMetadataAndFences(ctx, v) }); err != nil {
@@ -118,12 +122,12 @@ func (n *Node) openMember(ctx context.Context) error {
 }
 
 // exchangeEvents sends events to the node at an address, and returns those that the node knows.
-func (m *Member) exchangeEvents(ctx context.Context, address string, own []cluster.Event) ([]cluster.Event, error) {
-	return cluster.EventsRoute.Call(ctx, m.Client, address, own)
+func (m *Member) exchangeEvents(ctx context.Context, address string, own []control.Event) ([]control.Event, error) {
+	return control.EventsRoute.Call(ctx, m.Client, address, own)
 }
 
 // newControlServer returns the node's control API.
-func (m *Member) newControlServer() *cluster.Server {
+func (m *Member) newControlServer() *control.Server {
 	n, o := m.node, m.ControlOptions()
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
 	o.Archive = n.archiveShard
@@ -134,7 +138,7 @@ func (m *Member) newControlServer() *cluster.Server {
 	o.Deliveries = n.deliveries.outbox.Answer
 	o.Clocks, o.Traffic = n.services.clock, n.reportTraffic
 	o.Machine, o.MergeEvents = process.Machine(), n.services.events.Merge
-	return cluster.NewServer(o)
+	return control.NewServer(o)
 }
 
 // serveControl serves the control API on the cluster port, if there is one.
@@ -170,7 +174,7 @@ func (m *Member) openMetaShard(ctx context.Context, v *config.Values) error {
 	if m.ID.Founder {
 		first = []raft.Server{{ID: raft.ServerID(m.ID.Node), Address: raft.ServerAddress(m.Self().Peer)}}
 	}
-	o := ShardOptions{ID: cluster.MetaGroup, dirName: datadir.MetaName, isMeta: true, Self: raft.ServerID(m.ID.Node), Bootstrap: first, Seed: m.Seed}
+	o := ShardOptions{ID: metadata.MetaGroup, dirName: datadir.MetaName, isMeta: true, Self: raft.ServerID(m.ID.Node), Bootstrap: first, Seed: m.Seed}
 	m.attachTransport(&o)
 	sh, err := m.node.OpenShard(o)
 	if err != nil {
@@ -188,13 +192,13 @@ func (m *Member) attachTransport(o *ShardOptions) {
 		o.Transport = raftfsm.NewLoopback(address)
 		return
 	}
-	link := cluster.LinkNumber(o.ID, o.fence)
+	link := metadata.LinkNumber(o.ID, o.fence)
 	o.Transport = raftfsm.NewNetwork(raftfsm.NetworkOptions{
 		Endpoint: m.Endpoint, Group: o.ID, Link: link, Address: address, Resolve: m.resolveAddress, Logger: m.node.log,
 	})
 	o.snapshots = raftfsm.DialSnapshots(m.Endpoint, link, m.resolveAddress)
 	o.incoming = m.Endpoint.Serve(peer.Service{Kind: peer.Snapshot, Group: link})
-	if o.ID != cluster.MetaGroup {
+	if o.ID != metadata.MetaGroup {
 		o.readLinks = m.Endpoint.Serve(peer.Service{Kind: peer.Reads, Group: link})
 	}
 }
@@ -214,14 +218,14 @@ func (o *ShardOptions) closeTransport() {
 
 // resolveAddress returns a node's current cluster address, or "" if it is unknown.
 func (m *Member) resolveAddress(id raft.ServerID) raft.ServerAddress {
-	return raft.ServerAddress(m.PeerAddress(cluster.NodeID(id)))
+	return raft.ServerAddress(m.PeerAddress(metadata.NodeID(id)))
 }
 
 // replicas returns the Raft groups that are open here, including the meta group, by ID.
-func (m *Member) replicas() map[uint32]cluster.Replica {
-	list := map[uint32]cluster.Replica{}
+func (m *Member) replicas() map[uint32]control.Replica {
+	list := map[uint32]control.Replica{}
 	if system := m.metaShard.Load(); system != nil {
-		list[cluster.MetaGroup] = system.Group
+		list[metadata.MetaGroup] = system.Group
 	}
 	v := m.View()
 	for _, sh := range m.node.Local() {
@@ -235,8 +239,8 @@ func (m *Member) replicas() map[uint32]cluster.Replica {
 // start starts the cluster agent, the admin API and the member's background goroutines.
 func (m *Member) start() (err error) {
 	meta := m.Meta.Load()
-	m.agent, err = cluster.StartAgent(cluster.AgentOptions{
-		Self: cluster.NodeID(m.ID.Node), Meta: meta, Client: m.Client, Replicas: m.replicas,
+	m.agent, err = agent.Start(agent.Options{
+		Self: metadata.NodeID(m.ID.Node), Meta: meta, Client: m.Client, Replicas: m.replicas,
 		ReplaceAfter: func() time.Duration { return m.node.config.Load().Cluster.ReplaceAfter },
 		Balance:      m.balancesLeaders,
 		BalanceAfter: func() time.Duration { return m.node.config.Load().Cluster.AutoBalanceAfter },
@@ -272,14 +276,14 @@ func (m *Member) start() (err error) {
 	return nil
 }
 
-// reportSizes implements cluster.SizesFunc.
-func (m *Member) reportSizes(ctx context.Context, q cluster.SizesRequest) (cluster.NodeSizes, error) {
+// reportSizes implements control.SizesFunc.
+func (m *Member) reportSizes(ctx context.Context, q plan.SizesRequest) (plan.NodeSizes, error) {
 	s, err := m.node.evictor.ReportSizes(ctx, q)
 	if err != nil {
 		return s, err
 	}
-	h := m.node.services.health.Report(cluster.AllGroups)
-	s.Node, s.Unfit = cluster.NodeID(m.ID.Node), h.Disk != "healthy" || h.Fitness == cluster.UnfitStopping
+	h := m.node.services.health.Report(plan.AllGroups)
+	s.Node, s.Unfit = metadata.NodeID(m.ID.Node), h.Disk != "healthy" || h.Fitness == plan.UnfitStopping
 	s.PlainClients, s.Refuses = !m.node.Clustered, m.node.exhaustedLimit()
 	s.Combined = m.node.Combined.Groups()
 	s.Archives = m.node.services.backups.ArchivesLogs()
@@ -295,12 +299,12 @@ func (m *Member) evictsForReplicas() bool { return m.node.config.Load().Cluster.
 
 func (m *Member) balancesLeaders() bool { return m.node.config.Load().Cluster.LeaderBalancing }
 
-// NeedsNode calls cluster.Agent.NeedsNode.
+// NeedsNode calls agent.Agent.NeedsNode.
 func (n *Node) NeedsNode() bool {
 	return n.Member != nil && n.Member.agent != nil && n.Member.agent.NeedsNode()
 }
 
-// UnplacedReplicas calls cluster.Agent.UnplacedReplicas.
+// UnplacedReplicas calls agent.Agent.UnplacedReplicas.
 func (n *Node) UnplacedReplicas() int {
 	if n.Member == nil || n.Member.agent == nil {
 		return 0
@@ -315,7 +319,7 @@ func (m *Member) openAdmin() error {
 		Hooks:   adminport.Hooks{Console: &n.Console, DefaultMayCall: &n.DefaultMayCall, AdminCalled: &n.AdminCalled},
 		Network: n.network(), Log: n.log, MaxConns: WebFiles - WebFiles/4, Address: m.At.Admin,
 	}
-	err := m.admin.Open(n.config.Load(), cluster.AdminOptions{
+	err := m.admin.Open(n.config.Load(), admin.Options{
 		Source:           m.backupSource(),
 		Local:            m.newControlServer(),
 		Release:          Version,
@@ -339,8 +343,8 @@ func (n *Node) ServeTLSAdmin(on net.Listener) {
 }
 
 // backupSource returns the access to the cluster's shards and metadata that backups read from.
-func (m *Member) backupSource() cluster.Source {
-	return cluster.Source{Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load(), Client: m.Client, Replicas: m.replicas, Snapshots: m.openSnapshot, Markable: m.markable, Clock: m.node.services.clock.Now}
+func (m *Member) backupSource() control.Source {
+	return control.Source{Self: metadata.NodeID(m.ID.Node), Meta: m.Meta.Load(), Client: m.Client, Replicas: m.replicas, Snapshots: m.openSnapshot, Markable: m.markable, Clock: m.node.services.clock.Now}
 }
 
 // close stops the member's goroutines and HTTP servers. The Node closes the shards.

@@ -8,7 +8,8 @@ import (
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
@@ -22,7 +23,7 @@ import (
 
 // isAdmitted reports whether the replica may run the commands of clients and migrations: it belongs to the Raft group that v
 // names, and no recovery is still preparing that. v may be nil.
-func (sh *Shard) isAdmitted(v *cluster.View) bool {
+func (sh *Shard) isAdmitted(v *metadata.View) bool {
 	if v == nil || v.Shard(sh.ID) == nil {
 		return sh.fence == 0
 	}
@@ -31,20 +32,20 @@ func (sh *Shard) isAdmitted(v *cluster.View) bool {
 }
 
 // isFenced reports whether v shows that the replica's Raft group has been replaced. v may be nil.
-func (sh *Shard) isFenced(v *cluster.View) bool {
+func (sh *Shard) isFenced(v *metadata.View) bool {
 	return v != nil && v.Shard(sh.ID) != nil && v.Shard(sh.ID).Fence > sh.fence
 }
 
 // admittedShards returns the shards of a list that are admitted.
-func admittedShards(v *cluster.View, list []*Shard) []*Shard {
+func admittedShards(v *metadata.View, list []*Shard) []*Shard {
 	return slices.DeleteFunc(slices.Clone(list), func(sh *Shard) bool { return !sh.isAdmitted(v) })
 }
 
 // recoveryHost implements shardrecovery.Node, which documents its methods.
 type recoveryHost struct{ serviceHost }
 
-func (h recoveryHost) Self() cluster.Node                   { return h.node.Member.Self() }
-func (h recoveryHost) Client() *cluster.Client              { return h.node.Member.Client }
+func (h recoveryHost) Self() metadata.Node                  { return h.node.Member.Self() }
+func (h recoveryHost) Client() *control.Client              { return h.node.Member.Client }
 func (h recoveryHost) Dir() datadir.Dir                     { return h.node.dir() }
 func (h recoveryHost) Log() *aof.Log                        { return h.node.AOF }
 func (h recoveryHost) Stable(group uint32) raft.StableStore { return h.node.data.stable.Group(group) }
@@ -74,7 +75,7 @@ func (h recoveryHost) WithEngine(name string, work func(*engine.Engine) error) e
 func (h recoveryHost) OpenLocation(ctx context.Context) (*backup.Location, error) {
 	to := h.node.config.Load().Backup.To
 	if to == "" {
-		return nil, cluster.ErrNoBackups
+		return nil, control.ErrNoBackups
 	}
 	bucket, err := h.OpenBucket(to)
 	if err != nil {

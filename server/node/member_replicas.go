@@ -11,7 +11,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/agent"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/datadir"
@@ -57,7 +60,7 @@ func (m *Member) openInitialReplicas(ctx context.Context) error {
 
 // OpenAll opens the shards that v assigns to this node and those that have a store directory here. Before it bootstraps
 // a new shard, it confirms with the meta group that this is still required.
-func (m *Member) OpenAll(ctx context.Context, v *cluster.View) error {
+func (m *Member) OpenAll(ctx context.Context, v *metadata.View) error {
 	for i := range v.Metadata.Shards {
 		s := &v.Metadata.Shards[i]
 		open := m.node.Shard(s.ID)
@@ -94,7 +97,7 @@ const latestViewTimeout = 500 * time.Millisecond
 
 // latestView returns the current cluster metadata, which may be newer than this node's copy, or nil if it cannot be
 // read in time. If this node is the meta group's only voter, it waits until its own log is applied.
-func (m *Member) latestView(ctx context.Context) *cluster.View {
+func (m *Member) latestView(ctx context.Context) *metadata.View {
 	for {
 		sole, asking := m.metaShard.Load().Group.IsSoleVoter(), ctx
 		if !sole {
@@ -118,18 +121,18 @@ func (m *Member) latestView(ctx context.Context) *cluster.View {
 const shortRetryDelay = 50 * time.Millisecond
 
 // hasReplica reports whether the metadata assigns this node a replica of the shard. s may be nil.
-func (m *Member) hasReplica(s *cluster.Shard) bool {
-	return s != nil && slices.Contains(s.Replicas, cluster.NodeID(m.ID.Node))
+func (m *Member) hasReplica(s *metadata.Shard) bool {
+	return s != nil && slices.Contains(s.Replicas, metadata.NodeID(m.ID.Node))
 }
 
 // mustBootstrap reports whether this node has to bootstrap the shard's Raft group. s may be nil.
-func (m *Member) mustBootstrap(s *cluster.Shard) bool {
-	return s != nil && !s.Born && s.Recovery == nil && s.Founder == cluster.NodeID(m.ID.Node)
+func (m *Member) mustBootstrap(s *metadata.Shard) bool {
+	return s != nil && !s.Born && s.Recovery == nil && s.Founder == metadata.NodeID(m.ID.Node)
 }
 
 // openStoredShards opens the shards that have a store directory here, except those that this node has yet to bootstrap.
 // v may be nil.
-func (m *Member) openStoredShards(v *cluster.View) error {
+func (m *Member) openStoredShards(v *metadata.View) error {
 	ids, err := m.node.dir().ShardIDs()
 	if err != nil {
 		return err
@@ -147,7 +150,7 @@ func (m *Member) openStoredShards(v *cluster.View) error {
 
 // openReplica opens a shard, and bootstraps its Raft group if v names this node as the founder of an unborn shard. v
 // may be nil. It does nothing while the replica is fenced.
-func (m *Member) openReplica(v *cluster.View, id uint32) error {
+func (m *Member) openReplica(v *metadata.View, id uint32) error {
 	if !m.recovery.MayOpen(id) {
 		return nil
 	}
@@ -176,7 +179,7 @@ func (m *Member) openReplica(v *cluster.View, id uint32) error {
 }
 
 // updateRouting rebuilds the routing from the newest metadata and the open shards.
-func (m *Member) updateRouting() { m.node.updateRouting(m.View, cluster.NodeID(m.ID.Node)) }
+func (m *Member) updateRouting() { m.node.updateRouting(m.View, metadata.NodeID(m.ID.Node)) }
 
 // watchRouting updates the routing whenever the metadata changes, until ctx ends. Clients depend on prompt updates, so
 // it is separate from reconcileReplicas, which can block while shards open or are deleted.
@@ -215,8 +218,8 @@ func (m *Member) reconcileReplicas(ctx context.Context) {
 }
 
 // updateReplicaFlags recomputes Node.Moving, Node.Replicated and Node.Peers.
-func (m *Member) updateReplicaFlags(v *cluster.View) {
-	moving := slices.ContainsFunc(v.Metadata.Migrations, func(m cluster.Migration) bool { return !m.Paused })
+func (m *Member) updateReplicaFlags(v *metadata.View) {
+	moving := slices.ContainsFunc(v.Metadata.Migrations, func(m metadata.Migration) bool { return !m.Paused })
 	replicated := false
 	for _, sh := range m.node.Local() {
 		wanted, _ := v.Metadata.Desired(sh.ID)
@@ -232,9 +235,9 @@ func (m *Member) updateReplicaFlags(v *cluster.View) {
 // hasCatchingUpVoter reports whether a wanted voter is still a non-voting member of the group, and hence receiving its
 // data. That includes a local replica that knows no members yet. A wanted node that is not a member does not count,
 // because it may never become one.
-func hasCatchingUpVoter(wanted []cluster.NodeID, servers []raft.Server) bool {
+func hasCatchingUpVoter(wanted []metadata.NodeID, servers []raft.Server) bool {
 	return len(servers) == 0 && len(wanted) > 0 || slices.ContainsFunc(servers, func(s raft.Server) bool {
-		return s.Suffrage != raft.Voter && slices.Contains(wanted, cluster.NodeID(s.ID))
+		return s.Suffrage != raft.Voter && slices.Contains(wanted, metadata.NodeID(s.ID))
 	})
 }
 
@@ -243,7 +246,7 @@ const maxConcurrentBornReports = 64
 
 // reportBorn initializes the slots of the shards that this node has bootstrapped, and marks them as born in the
 // metadata.
-func (m *Member) reportBorn(ctx context.Context, v *cluster.View) {
+func (m *Member) reportBorn(ctx context.Context, v *metadata.View) {
 	var reports sync.WaitGroup
 	defer reports.Wait()
 	room := make(chan struct{}, maxConcurrentBornReports)
@@ -261,7 +264,7 @@ func (m *Member) reportBorn(ctx context.Context, v *cluster.View) {
 			if !sh.Group.CanRead() || m.Endow(background.Shortly(ctx, 5*time.Second), sh, s) != nil {
 				return
 			}
-			if _, err := m.Meta.Load().Do(background.Shortly(ctx, 5*time.Second), cluster.SetBorn{Shard: id, Node: cluster.NodeID(m.ID.Node)}); err == nil {
+			if _, err := m.Meta.Load().Do(background.Shortly(ctx, 5*time.Second), metadata.SetBorn{Shard: id, Node: metadata.NodeID(m.ID.Node)}); err == nil {
 				m.Founding.Delete(key)
 			}
 		})
@@ -271,7 +274,7 @@ func (m *Member) reportBorn(ctx context.Context, v *cluster.View) {
 
 // CloseGone closes and deletes the replicas that the cluster no longer needs. It confirms each removal with the meta
 // group, because a restarted node replays old versions of the metadata, so v may be outdated.
-func (m *Member) CloseGone(ctx context.Context, v *cluster.View) {
+func (m *Member) CloseGone(ctx context.Context, v *metadata.View) {
 	leaders := leaderStatuses{}
 	for _, sh := range m.node.Local() {
 		if !m.mayDrop(v, sh.ID) || !m.confirmDrop(ctx, sh, leaders) {
@@ -290,8 +293,8 @@ func (m *Member) CloseGone(ctx context.Context, v *cluster.View) {
 }
 
 // mayDrop reports whether v allows this node to delete its replica of a shard.
-func (m *Member) mayDrop(v *cluster.View, id uint32) bool {
-	return v.Metadata.MayDrop(id, cluster.NodeID(m.ID.Node))
+func (m *Member) mayDrop(v *metadata.View, id uint32) bool {
+	return v.Metadata.MayDrop(id, metadata.NodeID(m.ID.Node))
 }
 
 // confirmDrop is like mayDrop, but reads the latest metadata from the meta group. It returns false if that fails, or if
@@ -310,18 +313,18 @@ func (m *Member) confirmDrop(ctx context.Context, sh *Shard, leaders leaderStatu
 const leaderStatusTimeout = 2 * time.Second
 
 // leaderStatuses has the replicas of the nodes that one call of CloseGone has asked. A node that has not answered has none.
-type leaderStatuses map[cluster.NodeID][]cluster.ReplicaStatus
+type leaderStatuses map[metadata.NodeID][]status.ReplicaStatus
 
 // leaderServes reports whether the node that the metadata names as a shard's leader confirms that.
-func (m *Member) leaderServes(ctx context.Context, s *cluster.Shard, leaders leaderStatuses) bool {
+func (m *Member) leaderServes(ctx context.Context, s *metadata.Shard, leaders leaderStatuses) bool {
 	if _, asked := leaders[s.Leader]; !asked && s.Leader != "" {
 		leaders[s.Leader] = nil
-		status, err := m.Client.Status(background.Shortly(ctx, leaderStatusTimeout), m.PeerAddress(s.Leader))
-		if err == nil && status.Node == s.Leader {
-			leaders[s.Leader] = status.Replicas
+		current, err := m.Client.Status(background.Shortly(ctx, leaderStatusTimeout), m.PeerAddress(s.Leader))
+		if err == nil && current.Node == s.Leader {
+			leaders[s.Leader] = current.Replicas
 		}
 	}
-	return slices.ContainsFunc(leaders[s.Leader], func(r cluster.ReplicaStatus) bool { return r.Group == s.ID && r.Serves })
+	return slices.ContainsFunc(leaders[s.Leader], func(r status.ReplicaStatus) bool { return r.Group == s.ID && r.Serves })
 }
 
 // removeReplica closes a shard and deletes its log and store. If the cluster needs the replica again by the time it is
@@ -372,7 +375,7 @@ func (n *Node) MovesAsLeader() bool {
 // backpressure and refusals as client writes, and a shard starts importing slots only while it has all its voters.
 func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
 	if !sh.isAdmitted(m.View()) {
-		return cluster.Busy("shard %d is being recovered", sh.ID)
+		return control.Busy("shard %d is being recovered", sh.ID)
 	}
 	if n := len(commands); n > 1 && command.Imports(commands[n-1]) { // a bulk entry, and not the last one of frozen slots
 		sh.yieldImport()
@@ -381,19 +384,19 @@ func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
 	for _, args := range commands {
 		if command.Imports(args) {
 			if sh.HoldWrites() {
-				return cluster.Busy("shard %d is short of memory", sh.ID)
+				return control.Busy("shard %d is short of memory", sh.ID)
 			}
 			if why := sh.Refuse(command.Lookup(args[0])); why != "" {
-				return cluster.Busy("shard %d refuses the write: %.80s", sh.ID, why)
+				return control.Busy("shard %d refuses the write: %.80s", sh.ID, why)
 			}
 		}
 		if id, ok := command.SlotStepOf(args, command.SlotsState); ok && sh.Engine.Keys().ImportCatchesUp(id) && sh.Search.ScansSlots() {
-			return cluster.Busy("shard %d is adding the keys to its search indexes", sh.ID)
+			return control.Busy("shard %d is adding the keys to its search indexes", sh.ID)
 		}
 		if id, begins := command.BeginsImport(args); begins {
 			v := m.View()
 			if v == nil {
-				return cluster.Busy("the cluster metadata is not known yet")
+				return control.Busy("the cluster metadata is not known yet")
 			}
 			servers, _ := sh.Group.Configuration()
 			voters := 0
@@ -402,7 +405,7 @@ func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
 					voters++
 				}
 			}
-			if err := v.Metadata.Receives(id, sh.ID, voters); err != nil {
+			if err := agent.Receives(v.Metadata, id, sh.ID, voters); err != nil {
 				return err
 			}
 		}
@@ -412,14 +415,14 @@ func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
 
 // Endow makes a newly bootstrapped shard disown all slots that the metadata s does not assign to it, and logs
 // s.OmitsKeys. It is called before the shard is reported as born, and is idempotent.
-func (m *Member) Endow(ctx context.Context, sh *Shard, s *cluster.Shard) error {
+func (m *Member) Endow(ctx context.Context, sh *Shard, s *metadata.Shard) error {
 	var steps [][][]byte
 	if s.OmitsKeys {
 		steps = append(steps, command.OmitKeysArgs())
 	}
 	if v := m.View(); v != nil && len(v.Metadata.Placements) > 0 && !v.Metadata.DatabasesOn(s).IsZero() { // a recovery has lost its data
 		for _, p := range v.Metadata.AllPlacements() {
-			if foreign := (&cluster.Shard{Slots: p.Slots[s.ID]}).Foreign(); len(foreign) > 0 {
+			if foreign := (&metadata.Shard{Slots: p.Slots[s.ID]}).Foreign(); len(foreign) > 0 {
 				steps = append(steps, command.SlotsArgsIn(p.Databases, command.SlotsDisown, 0, 0, foreign))
 			}
 		}
@@ -429,7 +432,7 @@ func (m *Member) Endow(ctx context.Context, sh *Shard, s *cluster.Shard) error {
 	if len(steps) == 0 {
 		return nil
 	}
-	replies, err := cluster.GroupLog{Group: sh.Group, Loop: membership.MigrationLoop}.Propose(ctx, steps)
+	replies, err := control.GroupLog{Group: sh.Group, Loop: membership.MigrationLoop}.Propose(ctx, steps)
 	for _, r := range replies {
 		err = errors.Join(err, r.Err())
 	}

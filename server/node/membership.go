@@ -6,7 +6,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
@@ -59,11 +61,11 @@ func (h memberHost) CloseFiles() error              { return h.node.closeFiles()
 func (h memberHost) OpenFiles() error               { return h.node.openFiles() }
 func (h memberHost) Fatal(err error)                { h.node.Fatal(err) }
 
-func (h memberHost) ArchiveShard(ctx context.Context, id uint32) (cluster.ArchiveProgress, error) {
+func (h memberHost) ArchiveShard(ctx context.Context, id uint32) (control.ArchiveProgress, error) {
 	return h.node.archiveShard(ctx, id)
 }
 
-func (h memberHost) SetBackupStatus(s *cluster.BackupStatus) {
+func (h memberHost) SetBackupStatus(s *status.BackupStatus) {
 	h.node.services.backups.SetLeaderStatus(s)
 }
 
@@ -83,7 +85,7 @@ func (h memberHost) Shards() []*membership.Shard {
 	return list
 }
 
-func (h memberHost) Restore(ctx context.Context, id datadir.Identity, self cluster.Node) (datadir.Identity, error) {
+func (h memberHost) Restore(ctx context.Context, id datadir.Identity, self metadata.Node) (datadir.Identity, error) {
 	n := h.node
 	if n.options.Restore == nil {
 		return id, errors.New("restore-from: this program cannot restore backups")

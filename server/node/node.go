@@ -13,7 +13,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/aof"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/slotstats"
@@ -59,15 +61,15 @@ type Node struct {
 
 	ledgers      ledger.Node
 	slotCounters slotstats.Counters
-	Combined     cluster.CombinedDatabases
+	Combined     metadata.CombinedDatabases
 
 	Member       *Member
 	Certificates certs.Settings
 	AdminCalled  atomic.Pointer[func(r *http.Request, status int)] // called after each admin API request, if set
 
 	Console atomic.Pointer[adminport.Console] // nil while the server is starting or stopping
-	// DefaultMayCall is cluster.Access.Default; nil until the users are known.
-	DefaultMayCall atomic.Pointer[func(r *http.Request, changes bool) *cluster.Refusal]
+	// DefaultMayCall is admin.Access.Default; nil until the users are known.
+	DefaultMayCall atomic.Pointer[func(r *http.Request, changes bool) *admin.Refusal]
 
 	scripts scriptControl
 
@@ -374,7 +376,7 @@ type Sessions interface {
 	// NeedsAllReads reports whether every read must reach the leader's sessions.
 	NeedsAllReads() bool
 	// Traffic counts the requests that depend on the placement of databases.
-	Traffic(q cluster.TrafficRequest) (cluster.NodeTraffic, error)
+	Traffic(q control.TrafficRequest) (control.NodeTraffic, error)
 }
 
 // sessionLink is the node's connection to its Sessions.
@@ -400,8 +402,8 @@ func (noSessions) NeedsAllReads() bool     { return false }
 
 func (noSessions) AwaitBatches(context.Context, *Shard) error { return nil }
 
-func (noSessions) Traffic(cluster.TrafficRequest) (cluster.NodeTraffic, error) {
-	return cluster.NodeTraffic{}, errors.New("the node does not serve clients yet")
+func (noSessions) Traffic(control.TrafficRequest) (control.NodeTraffic, error) {
+	return control.NodeTraffic{}, errors.New("the node does not serve clients yet")
 }
 
 // Serve sets the layer that serves clients.

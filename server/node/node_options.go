@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/embedded"
 	"github.com/larder-db/larder/raftfsm/peer"
@@ -30,7 +30,7 @@ type Options struct {
 	// cluster-expect. id is the node's current identity, and self its entry for the cluster metadata. Restore returns
 	// the identity of the new cluster's first node, with Restoring still set. It is called with the directory locked
 	// and the node's files closed. If it is nil, such a bootstrap fails.
-	Restore func(ctx context.Context, c *config.Config, o Options, id datadir.Identity, self cluster.Node, log *slog.Logger) (datadir.Identity, error)
+	Restore func(ctx context.Context, c *config.Config, o Options, id datadir.Identity, self metadata.Node, log *slog.Logger) (datadir.Identity, error)
 	// Late, if set, is called at each Point. Tests sleep in it to inject delays.
 	Late func(Point)
 	// Paused, if set, makes logged commands pause at every safe point, and is called there. It may sleep. It is for simulations.

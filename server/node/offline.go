@@ -12,7 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
@@ -74,7 +75,7 @@ func (o *Offline) SyncLog() error { return o.node.AOF.Sync() }
 
 // SetMetaAside moves the node's replica of the meta group out of the way. It must not be open.
 func (o *Offline) SetMetaAside() error {
-	_, err := o.node.dir().SetAsideFenced(o.node.AOF, cluster.MetaGroup)
+	_, err := o.node.dir().SetAsideFenced(o.node.AOF, metadata.MetaGroup)
 	return err
 }
 
@@ -125,13 +126,13 @@ func (o *Offline) TakeOver(ctx context.Context, shard uint32, shards int) (keys 
 
 // OpenMeta opens the meta group, which stays open until Close. first is the initial configuration of a new group. If it
 // is nil, the node becomes the only voter of the existing group.
-func (o *Offline) OpenMeta(ctx context.Context, shards int, first []raft.Server) (*cluster.Meta, error) {
+func (o *Offline) OpenMeta(ctx context.Context, shards int, first []raft.Server) (*control.Meta, error) {
 	m := o.node.Member
-	sh, err := o.open(ctx, ShardOptions{ID: cluster.MetaGroup, dirName: datadir.MetaName, isMeta: true, takeOver: first == nil, Bootstrap: first, shardCount: shards})
+	sh, err := o.open(ctx, ShardOptions{ID: metadata.MetaGroup, dirName: datadir.MetaName, isMeta: true, takeOver: first == nil, Bootstrap: first, shardCount: shards})
 	if err != nil {
 		return nil, fmt.Errorf("the meta group: %w", err)
 	}
-	m.Client = cluster.NewClient(nil) // never contacts another node
+	m.Client = control.NewClient(nil) // never contacts another node
 	return m.OpenMeta(sh.Group, sh.Engine)
 }
 

@@ -1,19 +1,20 @@
 package node
 
 import (
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/command"
 )
 
-// reportTraffic implements cluster.TrafficFunc. To the counts of the sessions, it adds the feeds and imports of the shards that
+// reportTraffic implements control.TrafficFunc. To the counts of the sessions, it adds the feeds and imports of the shards that
 // the node leads.
-func (n *Node) reportTraffic(q cluster.TrafficRequest) (cluster.NodeTraffic, error) {
+func (n *Node) reportTraffic(q control.TrafficRequest) (control.NodeTraffic, error) {
 	t, err := n.Serving().Traffic(q)
 	if err != nil {
 		return t, err
 	}
-	add := func(c cluster.TrafficClass) {
-		t.Counts = append(t.Counts, cluster.TrafficCount{TrafficClass: c, Count: 1})
+	add := func(c status.TrafficClass) {
+		t.Counts = append(t.Counts, status.TrafficCount{TrafficClass: c, Count: 1})
 	}
 	n.Each(func(sh *Shard) {
 		keys := sh.Engine.Keys()
@@ -22,14 +23,14 @@ func (n *Node) reportTraffic(q cluster.TrafficRequest) (cluster.NodeTraffic, err
 		}
 		for _, f := range keys.Feeds().Definitions() {
 			if keys.SlotsOf(f.DB).OwnsAny() {
-				add(cluster.TrafficClass{Dependency: command.ChangeFeed, DB: f.DB, Command: f.Name})
+				add(status.TrafficClass{Dependency: command.ChangeFeed, DB: f.DB, Command: f.Name})
 			}
 		}
 		for db := range keys.Claimed().All() {
-			add(cluster.TrafficClass{Dependency: command.DatabaseImport, DB: db})
+			add(status.TrafficClass{Dependency: command.DatabaseImport, DB: db})
 		}
 		if keys.Importing() {
-			add(cluster.TrafficClass{Dependency: command.RunningImport})
+			add(status.TrafficClass{Dependency: command.RunningImport})
 		}
 	})
 	return t, nil

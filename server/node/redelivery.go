@@ -6,7 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/forwarding/redelivery"
@@ -25,7 +26,7 @@ type deliveries struct {
 }
 
 // DatabaseSettings returns the settings of a database, which may be outdated by a second, or more if the node lags. It needs no lock.
-func (n *Node) DatabaseSettings(db int) cluster.DatabaseConfig {
+func (n *Node) DatabaseSettings(db int) metadata.DatabaseConfig {
 	return n.evictor.Policy().Settings(db)
 }
 
@@ -70,7 +71,7 @@ func (n *Node) resolveDeliveries(ctx context.Context) {
 var errUnknownIssuer = errors.New("the node of the tickets is not in the cluster")
 
 // askForDeliveries implements redelivery.Resolver.Ask.
-func (n *Node) askForDeliveries(ctx context.Context, q cluster.DeliveryQuery) (cluster.DeliveryReport, error) {
+func (n *Node) askForDeliveries(ctx context.Context, q control.DeliveryQuery) (control.DeliveryReport, error) {
 	if outbox := n.deliveries.outbox; outbox.Issued(q.Node) {
 		return outbox.Answer(q)
 	}
@@ -78,11 +79,11 @@ func (n *Node) askForDeliveries(ctx context.Context, q cluster.DeliveryQuery) (c
 	if v := m.View(); v != nil && m.Endpoint != nil {
 		for _, other := range v.Metadata.Nodes {
 			if redelivery.NodeHash(other.ID) == q.Node {
-				return cluster.DeliveriesRoute.Call(ctx, m.Client, m.PeerAddress(other.ID), q)
+				return control.DeliveriesRoute.Call(ctx, m.Client, m.PeerAddress(other.ID), q)
 			}
 		}
 	}
-	return cluster.DeliveryReport{}, errUnknownIssuer
+	return control.DeliveryReport{}, errUnknownIssuer
 }
 
 // resolverHost implements redelivery.Shard, which documents its methods.

@@ -7,7 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
@@ -19,12 +20,12 @@ import (
 type Routing struct {
 	Sole      *Shard // the local replica of the only shard, outside cluster mode; see also Sharded
 	Owners    []Owner
-	Slots     [cluster.Slots]uint16   // index into Owners; Nobody for an unassigned slot
+	Slots     [metadata.Slots]uint16  // index into Owners; Nobody for an unassigned slot
 	clients   map[raft.ServerID]Reach // client addresses of all nodes
 	Self      Reach                   // client addresses of this node
 	Importers []ImportingShard
 
-	View *cluster.View // the metadata that the routing was built from
+	View *metadata.View // the metadata that the routing was built from
 	// the value of Node.Shards that it was built from
 	List *[]*Shard
 
@@ -47,10 +48,10 @@ type Reach struct {
 	Plain  string
 	secure string // the TLS address, if it differs from Plain
 
-	external cluster.ExternalAddress
+	external metadata.ExternalAddress
 }
 
-func reachOf(n *cluster.Node) Reach { return Reach{n.Client, n.Secure, n.External} }
+func reachOf(n *metadata.Node) Reach { return Reach{n.Client, n.Secure, n.External} }
 
 // By returns the address for a client that connects with TLS if secure is true, and otherwise without.
 func (a Reach) By(secure bool) string {
@@ -63,7 +64,7 @@ func (a Reach) By(secure bool) string {
 // External is By for a cluster client that connects over IPv6 or IPv4. As in Redis, an announced IPv6 address has no brackets.
 func (a Reach) External(secure, ipv6 bool) string {
 	host, port, err := net.SplitHostPort(a.By(secure))
-	if err != nil || a.external == (cluster.ExternalAddress{}) {
+	if err != nil || a.external == (metadata.ExternalAddress{}) {
 		return a.By(secure)
 	}
 	externalPort := a.external.Port
@@ -84,7 +85,7 @@ func soleRouting(sh *Shard) *Routing { return &Routing{Sole: sh, Owners: make([]
 
 // updateRouting rebuilds the routing from the metadata that view returns, which may be nil, and the open shards. It may
 // run concurrently with shards opening and closing: a routing built from outdated inputs never replaces a newer one.
-func (n *Node) updateRouting(view func() *cluster.View, self cluster.NodeID) {
+func (n *Node) updateRouting(view func() *metadata.View, self metadata.NodeID) {
 	for {
 		now := n.Routing.Load()
 		v, list := view(), n.Shards.Load() // load after the routing: a shard leaves the list before it leaves the routing
@@ -111,19 +112,19 @@ func (n *Node) updateRouting(view func() *cluster.View, self cluster.NodeID) {
 }
 
 // featureLevel returns the feature level at which this node writes entries: the highest one that all nodes of the
-// cluster can apply. It is cluster.MinLevel until the node has the cluster metadata.
+// cluster can apply. It is metadata.MinLevel until the node has the cluster metadata.
 func (n *Node) featureLevel() uint8 {
-	if r := n.Routing.Load(); r != nil && r.View != nil && r.View.Level > cluster.MinLevel {
+	if r := n.Routing.Load(); r != nil && r.View != nil && r.View.Level > metadata.MinLevel {
 		return uint8(min(r.View.Level, engine.FeatureLevel))
 	}
-	return cluster.MinLevel
+	return metadata.MinLevel
 }
 
 // Supports reports whether all nodes of the cluster can apply entries of a feature level.
 func (n *Node) Supports(level uint8) bool { return n.featureLevel() >= level }
 
 // ViewRouting builds a cluster mode routing from the metadata and the open shards.
-func ViewRouting(v *cluster.View, local []*Shard, self cluster.NodeID) *Routing {
+func ViewRouting(v *metadata.View, local []*Shard, self metadata.NodeID) *Routing {
 	r := &Routing{Owners: make([]Owner, 1, len(v.Metadata.Shards)+1), clients: make(map[raft.ServerID]Reach, len(v.Metadata.Nodes))}
 	for i := range v.Metadata.Nodes {
 		n := &v.Metadata.Nodes[i]
@@ -137,7 +138,7 @@ func ViewRouting(v *cluster.View, local []*Shard, self cluster.NodeID) *Routing 
 	}
 	for _, m := range v.Metadata.Migrations {
 		for _, sh := range local {
-			if sh.ID == m.To && (m.State == cluster.MigrationCopying || m.State == cluster.MigrationOwned) {
+			if sh.ID == m.To && (m.State == metadata.MigrationCopying || m.State == metadata.MigrationOwned) {
 				r.Importers = append(r.Importers, ImportingShard{m.Slots, sh})
 			}
 		}
@@ -145,7 +146,7 @@ func ViewRouting(v *cluster.View, local []*Shard, self cluster.NodeID) *Routing 
 	return r
 }
 
-func newOwner(v *cluster.View, s *cluster.Shard, local []*Shard, self cluster.NodeID) Owner {
+func newOwner(v *metadata.View, s *metadata.Shard, local []*Shard, self metadata.NodeID) Owner {
 	o := Owner{Shard: s.ID, term: s.Term, listed: slices.Contains(s.Replicas, self)}
 	if n := v.Leader(s); n != nil {
 		o.Leader, o.leaderID = reachOf(n), string(n.ID)
@@ -221,7 +222,7 @@ func (sh *Shard) Leads() bool { return sh.Group.State() == raft.Leader }
 // ImportingShard is a local shard that is the target of a migration. It serves the slots that it already owns, even if
 // the local metadata still assigns them to the source.
 type ImportingShard struct {
-	Slots []cluster.Range
+	Slots []metadata.Range
 	Shard *Shard
 }
 
@@ -247,7 +248,7 @@ func (sh *Shard) Unready() string {
 	self, mustVote := sh.Node.Member.ID.Node, true
 	if v := sh.Node.Member.View(); v != nil {
 		_, learners := v.Metadata.Desired(sh.ID)
-		mustVote = !slices.Contains(learners, cluster.NodeID(self))
+		mustVote = !slices.Contains(learners, metadata.NodeID(self))
 	}
 	return followerUnreadyReason(&s, self, mustVote)
 }
@@ -272,9 +273,9 @@ func (sh *Shard) ServesLocalReads() bool {
 }
 
 // isReadReplica reports whether v lists this replica as a read replica. v may be nil.
-func (sh *Shard) isReadReplica(v *cluster.View) bool {
+func (sh *Shard) isReadReplica(v *metadata.View) bool {
 	if v == nil || v.Shard(sh.ID) == nil {
 		return false
 	}
-	return slices.Contains(v.Metadata.Readers(v.Shard(sh.ID)), cluster.NodeID(sh.Node.Member.ID.Node))
+	return slices.Contains(plan.Readers(v.Metadata, v.Shard(sh.ID)), metadata.NodeID(sh.Node.Member.ID.Node))
 }

@@ -3,7 +3,7 @@ package node
 import (
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -19,14 +19,14 @@ type databaseRoutes struct {
 
 // databaseRoute is the slot map of one database.
 type databaseRoute struct {
-	slots  *[cluster.Slots]uint16 // indexes into Routing.Owners; shared by the databases with the same map
-	owners []uint16               // the distinct values in slots
-	sums   []uint64               // the sum of scramble over the slots of each of Routing.Owners
+	slots  *[metadata.Slots]uint16 // indexes into Routing.Owners; shared by the databases with the same map
+	owners []uint16                // the distinct values in slots
+	sums   []uint64                // the sum of scramble over the slots of each of Routing.Owners
 	whole  bool
 }
 
 // plainRouting builds a routing for a node without cluster mode. v may be nil.
-func plainRouting(v *cluster.View, local []*Shard, self cluster.NodeID) *Routing {
+func plainRouting(v *metadata.View, local []*Shard, self metadata.NodeID) *Routing {
 	r := soleRouting(nil)
 	switch {
 	case v != nil && len(v.Metadata.Shards) > 1:
@@ -43,19 +43,19 @@ func plainRouting(v *cluster.View, local []*Shard, self cluster.NodeID) *Routing
 
 // routeDatabases builds the slot maps. The slots of a migration belong to its target as soon as that is irreversible, which
 // saves waiting clients one change of the metadata.
-func (r *Routing) routeDatabases(d *cluster.Document) *[keyspace.Databases]databaseRoute {
+func (r *Routing) routeDatabases(d *metadata.Cluster) *[keyspace.Databases]databaseRoute {
 	placements := d.AllPlacements()
 	var sets []keyspace.DatabaseSet
 	for _, p := range placements {
 		sets = append(sets, p.Databases)
 	}
-	handovers := slices.DeleteFunc(slices.Clone(d.Migrations), func(m cluster.Migration) bool { return m.State != cluster.MigrationOwned })
+	handovers := slices.DeleteFunc(slices.Clone(d.Migrations), func(m metadata.Migration) bool { return m.State != metadata.MigrationOwned })
 	for _, m := range handovers {
 		sets = append(sets, m.Databases.OrAll())
 	}
 	routes := new([keyspace.Databases]databaseRoute)
 	for _, set := range keyspace.Partition(sets) {
-		route := databaseRoute{slots: new([cluster.Slots]uint16)}
+		route := databaseRoute{slots: new([metadata.Slots]uint16)}
 		for shard, ranges := range d.PlacementOf(set.First()).Slots {
 			r.assign(route.slots, shard, ranges)
 		}
@@ -79,10 +79,10 @@ func (r *Routing) routeDatabases(d *cluster.Document) *[keyspace.Databases]datab
 	return routes
 }
 
-func (r *Routing) assign(slots *[cluster.Slots]uint16, shard uint32, ranges []cluster.Range) {
+func (r *Routing) assign(slots *[metadata.Slots]uint16, shard uint32, ranges []metadata.Range) {
 	index := max(slices.IndexFunc(r.Owners, func(o Owner) bool { return o.Shard == shard }), Nobody)
 	for _, span := range ranges {
-		for slot := int(span.From); slot <= int(span.To) && slot < cluster.Slots; slot++ {
+		for slot := int(span.From); slot <= int(span.To) && slot < metadata.Slots; slot++ {
 			slots[slot] = uint16(index)
 		}
 	}
@@ -170,7 +170,7 @@ func OwnedDigest(o *keyspace.Ownership, databases keyspace.DatabaseSet) (digest 
 			return 0, false
 		}
 		sum := uint64(0)
-		for slot := range cluster.Slots {
+		for slot := range metadata.Slots {
 			if g.Table.State(uint16(slot)) == keyspace.Owned {
 				sum += scramble(slot)
 			}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/sys/uncached"
 	"github.com/larder-db/larder/server/internal/storage/scrub"
 	"github.com/larder-db/larder/server/internal/work"
@@ -23,7 +25,7 @@ func (n *Node) openScrubber() {
 func (n *Node) StartScrub() { n.services.scrubber.Start() }
 
 // ScrubStatus returns the status of the node's scrubbing.
-func (n *Node) ScrubStatus() cluster.ScrubStatus { return n.services.scrubber.Status() }
+func (n *Node) ScrubStatus() status.ScrubStatus { return n.services.scrubber.Status() }
 
 // scrubHost implements scrub.Node, which documents its methods.
 type scrubHost struct{ node *Node }
@@ -55,12 +57,12 @@ func (h scrubHost) ReplaceLog(ctx context.Context) error {
 	return h.node.space.ReplaceLog(ctx)
 }
 
-func (h scrubHost) RemoteDigest(ctx context.Context, id cluster.NodeID, q cluster.DigestRequest) (cluster.DigestResponse, error) {
+func (h scrubHost) RemoteDigest(ctx context.Context, id metadata.NodeID, q control.DigestRequest) (control.DigestResponse, error) {
 	m := h.node.Member
 	if v := m.View(); v != nil && v.Metadata.Node(id) != nil {
-		return cluster.DigestRoute.Call(ctx, m.Client, v.Metadata.Node(id).Peer, q)
+		return control.DigestRoute.Call(ctx, m.Client, v.Metadata.Node(id).Peer, q)
 	}
-	return cluster.DigestResponse{}, errors.New("unknown node")
+	return control.DigestResponse{}, errors.New("unknown node")
 }
 
 func scrubShards(shards []*Shard) (list []*scrub.Shard) {

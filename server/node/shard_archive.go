@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
@@ -91,11 +91,11 @@ func (n *Node) archiveReleasedShards(ctx context.Context, shards []uint32) (arch
 	return archived
 }
 
-// archiveShard implements cluster.ControlOptions.Archive.
-func (n *Node) archiveShard(ctx context.Context, id uint32) (cluster.ArchiveProgress, error) {
+// archiveShard implements control.Options.Archive.
+func (n *Node) archiveShard(ctx context.Context, id uint32) (control.ArchiveProgress, error) {
 	sh := n.Shard(id)
 	if sh == nil || !sh.Group.CanRead() || !sh.isAdmitted(n.Member.View()) {
-		return cluster.ArchiveProgress{}, raftfsm.ErrNotLeader
+		return control.ArchiveProgress{}, raftfsm.ErrNotLeader
 	}
 	ctx, cancel := context.WithTimeout(ctx, releasedArchiveTimeout)
 	defer cancel()
@@ -116,12 +116,12 @@ func (sh *Shard) holdsSlots() bool {
 const restorePointLoop = 1<<32 - 5
 
 // markable returns this node's replica of a shard for creating restore points, or nil if the shard is not open here.
-func (m *Member) markable(id uint32) *cluster.Markable {
+func (m *Member) markable(id uint32) *control.Markable {
 	sh := m.node.Shard(id)
 	if sh == nil {
 		return nil
 	}
-	return &cluster.Markable{Group: archivingGroup{sh.Group, sh}, Ownership: sh.Engine.Keys().Ownership, Loop: restorePointLoop}
+	return &control.Markable{Group: archivingGroup{sh.Group, sh}, Ownership: sh.Engine.Keys().Ownership, Loop: restorePointLoop}
 }
 
 // archivingGroup wraps a shard's Raft group so that a restore point triggers an immediate log upload.

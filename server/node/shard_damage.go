@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
@@ -72,7 +72,7 @@ func (sh *Shard) listedReplicas() (replicas []raft.Server) {
 	}
 	s := v.Shard(sh.ID)
 	for _, n := range v.Metadata.Nodes {
-		if sh.ID == cluster.MetaGroup || s != nil && slices.Contains(s.Replicas, n.ID) {
+		if sh.ID == metadata.MetaGroup || s != nil && slices.Contains(s.Replicas, n.ID) {
 			replicas = append(replicas, raft.Server{ID: raft.ServerID(n.ID), Address: raft.ServerAddress(v.Address(n.ID))})
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/raftfsm"
 )
@@ -20,7 +20,7 @@ const exportLoop = 1<<32 - 4
 
 // openSnapshot opens a snapshot of a shard that this node leads. The snapshot contains every write acknowledged before
 // the call. If hot is not nil, openSnapshot opens the shard's hot key list instead.
-func (m *Member) openSnapshot(ctx context.Context, id uint32, hot *cluster.HotQuery) (cluster.Snapshot, error) {
+func (m *Member) openSnapshot(ctx context.Context, id uint32, hot *control.HotQuery) (control.Snapshot, error) {
 	sh := m.node.Shard(id)
 	if sh == nil || !sh.Use() {
 		return nil, raftfsm.ErrNotLeader
@@ -32,7 +32,7 @@ func (m *Member) openSnapshot(ctx context.Context, id uint32, hot *cluster.HotQu
 	if m.exports.Add(1) > maxExports {
 		m.exports.Add(-1)
 		sh.Unuse()
-		return nil, cluster.Busy("%d snapshots are already being exported from this node", maxExports)
+		return nil, control.Busy("%d snapshots are already being exported from this node", maxExports)
 	}
 	keys := sh.Engine.Keys()
 	isStandby := keys.Following() != nil
@@ -95,7 +95,7 @@ type heldSnapshot struct {
 	omitsKeys bool
 }
 
-// Write implements cluster.Snapshot.
+// Write implements control.Snapshot.
 func (s *heldSnapshot) Write(ctx context.Context, to io.Writer) error {
 	if s.omitsKeys {
 		return s.Export.WriteWithoutKeys(to)
@@ -106,7 +106,7 @@ func (s *heldSnapshot) Write(ctx context.Context, to io.Writer) error {
 	return s.Export.Write(ctx, to)
 }
 
-// WhenOver implements cluster.Snapshot.
+// WhenOver implements control.Snapshot.
 func (s *heldSnapshot) WhenOver(f func()) (stop func()) {
 	closing, replaced := context.AfterFunc(s.shard.Ctx, f), s.Export.WhenReplaced(f)
 	return func() {
@@ -115,7 +115,7 @@ func (s *heldSnapshot) WhenOver(f func()) (stop func()) {
 	}
 }
 
-// Close implements cluster.Snapshot.
+// Close implements control.Snapshot.
 func (s *heldSnapshot) Close() error {
 	err := s.Export.Close()
 	s.shard.Node.Member.exports.Add(-1)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
@@ -35,7 +35,7 @@ func (sh *Shard) readOptions(o *ShardOptions) *reads.Options {
 			if current := m.resolveAddress(raft.ServerID(id)); current != "" {
 				address = string(current)
 			}
-			return m.Endpoint.DialNode(ctx, raftfsm.DialAddress(raft.ServerAddress(address)), id, peer.Service{Kind: peer.Reads, Group: cluster.LinkNumber(sh.ID, sh.fence)})
+			return m.Endpoint.DialNode(ctx, raftfsm.DialAddress(raft.ServerAddress(address)), id, peer.Service{Kind: peer.Reads, Group: metadata.LinkNumber(sh.ID, sh.fence)})
 		},
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/clustering/startup"
@@ -26,7 +26,7 @@ func (h memberHost) Inspect() startup.Contents {
 	n := h.node
 	stored, err := n.dir().ShardIDs()
 	lacksStore := func(group uint64) bool {
-		return uint32(group) != cluster.MetaGroup && !slices.Contains(stored, uint32(group))
+		return uint32(group) != metadata.MetaGroup && !slices.Contains(stored, uint32(group))
 	}
 	if err != nil || slices.ContainsFunc(n.AOF.Shards(), lacksStore) {
 		return startup.HasData

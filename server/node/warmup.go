@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/storage/warmup"
@@ -57,7 +57,7 @@ func (h warmupHost) LoadWhile(ctx context.Context, shard uint32, more func() boo
 	}
 }
 
-func (h warmupHost) FetchHotFile(ctx context.Context, from cluster.NodeID, shard uint32, known string, to io.Writer) error {
+func (h warmupHost) FetchHotFile(ctx context.Context, from metadata.NodeID, shard uint32, known string, to io.Writer) error {
 	m := h.node.Member
 	address := m.resolveAddress(raft.ServerID(from))
 	if address == "" {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
@@ -62,7 +62,7 @@ func First(ctx context.Context, c *config.Config, o node.Options, log *slog.Logg
 
 // Together implements node.Options.Restore. When several nodes bootstrap a cluster together, it restores the configured
 // backup on the one chosen as founder. It returns the node's new identity, in which Restoring is still set.
-func Together(ctx context.Context, c *config.Config, o node.Options, id datadir.Identity, self cluster.Node, log *slog.Logger) (datadir.Identity, error) {
+func Together(ctx context.Context, c *config.Config, o node.Options, id datadir.Identity, self metadata.Node, log *slog.Logger) (datadir.Identity, error) {
 	dir, before := c.Load().Dir, id
 	ctx = withRetries(ctx, log)
 	p, err := planInitialRestore(ctx, c, o.Network, log)

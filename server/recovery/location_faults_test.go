@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -80,10 +80,10 @@ func TestShardRecoveryWithFailingReads(t *testing.T) {
 	for _, archivedRounds := range []int{2, 4} {
 		l := newReplacedLocation(t, 1, archivedRounds)
 		successor, s := strings.Repeat("d", 40), l.shards[1]
-		left := cluster.Position{Index: l.backups[0].Shards[0].Index + 1, Term: s.term}
+		left := metadata.Position{Index: l.backups[0].Shards[0].Index + 1, Term: s.term}
 		location, err := backup.Open(t.Context(), l.bucket)
 		must(t, err)
-		must(t, location.PutOrigin(t.Context(), successor, cluster.Origin{Cluster: l.md.ClusterID, Shards: map[uint32]cluster.Position{1: left}}))
+		must(t, location.PutOrigin(t.Context(), successor, metadata.Origin{Cluster: l.md.ClusterID, Shards: map[uint32]metadata.Position{1: left}}))
 		for id, want := range map[string]uint64{l.md.ClusterID: uint64(len(s.log)), successor: left.Index} {
 			l.failEachRead(t, func(ctx context.Context, location *backup.Location) error {
 				p, err := location.PlanShard(ctx, backup.ShardTarget{Cluster: id, Shard: 1, Seed: l.md.Seed})

@@ -13,7 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
@@ -83,7 +84,7 @@ func Recover(ctx context.Context, c *config.Config, o RecoverOptions, log *slog.
 	if o.Join != "" {
 		return r.join(ctx, o)
 	}
-	if o.onlyAlone && raftfsm.StoredMembership(n.Stable(cluster.MetaGroup)) > raftfsm.Alone {
+	if o.onlyAlone && raftfsm.StoredMembership(n.Stable(metadata.MetaGroup)) > raftfsm.Alone {
 		return errNotAlone // inspect would fail at damage that the running node repairs
 	}
 	if err := r.inspect(); err != nil {
@@ -110,7 +111,7 @@ type recoveryJob struct {
 	node          *node.Offline
 	id            datadir.Identity
 	out           io.Writer
-	oldMetadata   cluster.Document
+	oldMetadata   metadata.Cluster
 	replicas      []replicaState // the meta group, followed by the shards that this node holds
 	missingShards []uint32       // shards that this node does not hold
 
@@ -125,11 +126,11 @@ type replicaState struct {
 
 // inspectMeta reads the cluster metadata and the state of the meta group.
 func (r *recoveryJob) inspectMeta() error {
-	err := r.inspectGroup(cluster.MetaGroup, func(e *engine.Engine) (err error) {
-		if err := r.node.CatchUp(e, cluster.MetaGroup); err != nil {
+	err := r.inspectGroup(metadata.MetaGroup, func(e *engine.Engine) (err error) {
+		if err := r.node.CatchUp(e, metadata.MetaGroup); err != nil {
 			return err
 		}
-		r.oldMetadata, err = cluster.Read(e)
+		r.oldMetadata, err = control.Read(e)
 		return err
 	})
 	if err != nil {
@@ -143,7 +144,7 @@ func (r *recoveryJob) inspect() error {
 	if err := r.inspectMeta(); err != nil {
 		return err
 	}
-	if r.oldMetadata.Node(cluster.NodeID(r.id.Node)) == nil {
+	if r.oldMetadata.Node(metadata.NodeID(r.id.Node)) == nil {
 		return errors.New("this node is not a member of the cluster according to its own copy of the cluster metadata: recover another node")
 	}
 	if r.keepsSurvivors {
@@ -192,7 +193,7 @@ func (r *recoveryJob) printPlan() error {
 	}
 	t := tabwriter.NewWriter(r.out, 0, 8, 2, ' ', 0)
 	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
-	self := r.oldMetadata.Node(cluster.NodeID(r.id.Node))
+	self := r.oldMetadata.Node(metadata.NodeID(r.id.Node))
 	p("node %.8s (%s) of cluster %s\n\nNODE\tCLIENTS\tSTATE\n", r.id.Node, self.Client, r.oldMetadata.ClusterID)
 	for _, o := range r.oldMetadata.Nodes {
 		state := string(o.State)
@@ -204,7 +205,7 @@ func (r *recoveryJob) printPlan() error {
 	p("\nSHARD\tTHIS NODE\tENDS AT ENTRY\tOF TERM\tVOTERS\n")
 	for _, g := range r.replicas {
 		name, role := fmt.Sprint(g.group), "not a member"
-		if g.group == cluster.MetaGroup {
+		if g.group == metadata.MetaGroup {
 			name = "meta"
 		}
 		var voters []string
@@ -244,14 +245,14 @@ func (r *recoveryJob) run(ctx context.Context) error {
 			return err
 		}
 	}
-	n.SetIdentity(r.id, r.oldMetadata.Node(cluster.NodeID(r.id.Node)).Peer)
+	n.SetIdentity(r.id, r.oldMetadata.Node(metadata.NodeID(r.id.Node)).Peer)
 	ends, err := r.recordEnds(dir)
 	if err != nil {
 		return err
 	}
 	var held []uint32
 	for _, g := range r.replicas {
-		if g.group == cluster.MetaGroup {
+		if g.group == metadata.MetaGroup {
 			continue
 		}
 		if _, err := n.TakeOver(ctx, g.group, len(r.oldMetadata.Shards)); err != nil {
@@ -271,8 +272,8 @@ func (r *recoveryJob) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	self := cluster.NodeID(r.id.Node)
-	if _, err := meta.Update(ctx, cluster.Recover{ClusterID: r.id.Cluster, Self: self, Held: held, KeepOthers: r.keepsSurvivors, Ends: ends}.Apply); err != nil {
+	self := metadata.NodeID(r.id.Node)
+	if _, err := meta.Update(ctx, metadata.Recover{ClusterID: r.id.Cluster, Self: self, Held: held, KeepOthers: r.keepsSurvivors, Ends: ends}.Apply); err != nil {
 		return fmt.Errorf("the cluster metadata: %w", err)
 	}
 	r.id.Recovering = false
@@ -288,17 +289,17 @@ func (r *recoveryJob) run(ctx context.Context) error {
 
 // recordEnds returns the last entry that each shard of a clone takes over, or nil for other recoveries. It stores them before the
 // logs change, so a repeated recovery has the same result.
-func (r *recoveryJob) recordEnds(dir string) (map[uint32]cluster.Position, error) {
+func (r *recoveryJob) recordEnds(dir string) (map[uint32]metadata.Position, error) {
 	if r.keepsSurvivors {
 		return nil, nil
 	}
 	if ends := datadir.LoadOrigin(dir, r.id.Cluster).Shards; ends != nil {
 		return ends, nil
 	}
-	ends := map[uint32]cluster.Position{}
+	ends := map[uint32]metadata.Position{}
 	for _, g := range r.replicas {
-		if g.group != cluster.MetaGroup {
-			ends[g.group] = cluster.Position{Index: g.LastIndex, Term: g.LastTerm}
+		if g.group != metadata.MetaGroup {
+			ends[g.group] = metadata.Position{Index: g.LastIndex, Term: g.LastTerm}
 		}
 	}
 	return ends, datadir.SaveOriginPositions(dir, r.id.Cluster, ends)
@@ -307,7 +308,7 @@ func (r *recoveryJob) recordEnds(dir string) (map[uint32]cluster.Position, error
 // matchFences makes the node forget the recoveries of shards that its metadata lacks. If it becomes the only node, its
 // replicas also get the fences of that metadata, whichever groups they have belonged to.
 func (r *recoveryJob) matchFences() error {
-	if err := shardrecovery.ForgetKnownFences(r.node.Stable(cluster.MetaGroup)); err != nil || r.keepsSurvivors {
+	if err := shardrecovery.ForgetKnownFences(r.node.Stable(metadata.MetaGroup)); err != nil || r.keepsSurvivors {
 		return err
 	}
 	for _, s := range r.oldMetadata.Shards {

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/clustering/shardrecovery"
@@ -45,7 +45,7 @@ func parseTicket(text string) (t ticket, err error) {
 
 // printMetaPlan prints the plan of a recovery that keeps the survivors.
 func (r *recoveryJob) printMetaPlan() error {
-	self := r.oldMetadata.Node(cluster.NodeID(r.id.Node))
+	self := r.oldMetadata.Node(metadata.NodeID(r.id.Node))
 	_, err := fmt.Fprintf(r.out, "node %.8s (%s) of cluster %s has version %d of the cluster metadata\n\n"+
 		"This node becomes the only voter of the meta group, in a cluster with a new ID. No shard is changed.\n"+
 		"Recover the survivor with the highest version, and only that one. Later changes of nodes, slots, users and settings are lost.\n",
@@ -96,7 +96,7 @@ func (r *recoveryJob) join(ctx context.Context, o RecoverOptions) error {
 	if err := r.node.SetMetaAside(); err != nil {
 		return fmt.Errorf("the meta group: %w", err)
 	}
-	meta := r.node.Stable(cluster.MetaGroup)
+	meta := r.node.Stable(metadata.MetaGroup)
 	if err := errors.Join(raftfsm.ResetStable(meta), shardrecovery.ForgetKnownFences(meta)); err != nil {
 		return fmt.Errorf("the meta group: %w", err)
 	}

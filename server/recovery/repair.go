@@ -14,7 +14,7 @@ import (
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
@@ -96,7 +96,7 @@ func Repair(ctx context.Context, c *config.Config, o RepairOptions, log *slog.Lo
 	if err != nil {
 		return err
 	}
-	for _, group := range append([]uint32{cluster.MetaGroup}, shards...) {
+	for _, group := range append([]uint32{metadata.MetaGroup}, shards...) {
 		if membership := raftfsm.StoredMembership(r.node.Stable(group)); membership == raftfsm.HasVoters {
 			r.say("%s: it has other replicas, from which the running server repairs it", groupName(group))
 		} else if failure := r.repairGroup(ctx, group); failure != nil {
@@ -132,7 +132,7 @@ func (r *repairJob) restoreStable(group uint32, e *engine.Engine) error {
 }
 
 func groupName(group uint32) string {
-	if group == cluster.MetaGroup {
+	if group == metadata.MetaGroup {
 		return "the meta group"
 	}
 	return fmt.Sprintf("shard %d", group)
@@ -206,7 +206,7 @@ func (r *repairJob) repairGroup(ctx context.Context, group uint32) error {
 		return true, r.restoreStable(group, repaired)
 	})
 	// The log may have created a feed. A replica without a recorded membership may be empty, or have other members.
-	hasFeeds = hasFeeds || group != cluster.MetaGroup && raftfsm.StoredMembership(r.node.Stable(group)) == raftfsm.Alone
+	hasFeeds = hasFeeds || group != metadata.MetaGroup && raftfsm.StoredMembership(r.node.Stable(group)) == raftfsm.Alone
 	if err == nil && !dropped && r.lostLog && hasFeeds {
 		if _, err = r.node.TakeOver(ctx, group, 1); errors.Is(err, raftfsm.ErrNothingHeld) { // appends the reset records
 			err = nil
@@ -294,7 +294,7 @@ func (r *repairJob) salvage(ctx context.Context, group uint32, s *keyspace.Salva
 	case complete:
 		r.say("%s: repaired; no write is lost", groupName(group))
 		return false, repaired.Install(ctx, to)
-	case group == cluster.MetaGroup:
+	case group == metadata.MetaGroup:
 		return false, fmt.Errorf("the cluster metadata is lost; %s", raftfsm.ReplaceDataDirectory)
 	case !r.DropLost && (len(s.Lost()) > 0 || !r.AcceptOlder):
 		return false, ErrDataLost

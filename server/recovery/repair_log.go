@@ -9,7 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -32,7 +33,7 @@ func (r *repairJob) restoreUpTo(ctx context.Context, group uint32, e *engine.Eng
 		}
 		first = end + 1
 	}
-	if first != 1 && r.Backups != nil && group != cluster.MetaGroup {
+	if first != 1 && r.Backups != nil && group != metadata.MetaGroup {
 		if err := r.loadBackup(ctx, group, e, last); err != nil {
 			return false, fmt.Errorf("the backup cannot be used; --no-backup continues without it: %w", err)
 		}
@@ -91,13 +92,13 @@ func (r *repairJob) loadBackup(ctx context.Context, group uint32, e *engine.Engi
 }
 
 // origin returns the cluster's origin. The metadata may be damaged too, and the backup location then has to supply the positions.
-func (r *repairJob) origin() cluster.Origin {
-	var d *cluster.Document
-	_ = r.node.WithDamagedEngine(cluster.MetaGroup, func(error) {}, func(e *engine.Engine) error {
-		if err := r.node.CatchUp(e, cluster.MetaGroup); err != nil {
+func (r *repairJob) origin() metadata.Origin {
+	var d *metadata.Cluster
+	_ = r.node.WithDamagedEngine(metadata.MetaGroup, func(error) {}, func(e *engine.Engine) error {
+		if err := r.node.CatchUp(e, metadata.MetaGroup); err != nil {
 			return err
 		}
-		read, err := cluster.Read(e)
+		read, err := control.Read(e)
 		d = &read
 		return err
 	})
@@ -155,7 +156,7 @@ func (r *repairJob) replayWithoutLost(ctx context.Context, group uint32, s *keys
 	index, term, _, _, _ := e.Durable()
 	// The ID of a reset record must exceed those of the records that a damaged log has lost.
 	// The upgrade may not be finalized.
-	if err := e.Apply(index+1, term, b.Seal(engine.Header{Level: cluster.MinLevel, Clock: time.Now().UnixMilli(), Offset: e.Keys().ClockOffset(), OddResets: e.Keys().ClockResets()%2 == 1}), nil); err != nil {
+	if err := e.Apply(index+1, term, b.Seal(engine.Header{Level: metadata.MinLevel, Clock: time.Now().UnixMilli(), Offset: e.Keys().ClockOffset(), OddResets: e.Keys().ClockResets()%2 == 1}), nil); err != nil {
 		return err
 	}
 	r.say("%s: repaired; take a new backup", groupName(group))

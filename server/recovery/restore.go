@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/plural"
@@ -153,7 +153,7 @@ func Restore(ctx context.Context, c *config.Config, o RestoreOptions, log *slog.
 	if err != nil {
 		return err
 	}
-	self := cluster.Node{ID: cluster.NodeID(id.Node), Client: placeholderAddress, Peer: placeholderAddress, Release: node.Version, FeatureLevel: engine.FeatureLevel}
+	self := metadata.Node{ID: metadata.NodeID(id.Node), Client: placeholderAddress, Peer: placeholderAddress, Release: node.Version, FeatureLevel: engine.FeatureLevel}
 	if err := restoreAs(ctx, c, id, self, o, log); err != nil {
 		// only the lock file is left; remove it too
 		if left, _ := os.ReadDir(dir); len(left) == 1 && datadir.IsStartFile(left[0].Name()) {
@@ -167,7 +167,7 @@ func Restore(ctx context.Context, c *config.Config, o RestoreOptions, log *slog.
 
 // restoreAs runs all steps except the last under the given identity, so "restoring" is still set when it succeeds. If
 // the backup turns out to be unusable, it empties the directory. The caller holds the directory's lock.
-func restoreAs(ctx context.Context, c *config.Config, id datadir.Identity, self cluster.Node, o RestoreOptions, log *slog.Logger) error {
+func restoreAs(ctx context.Context, c *config.Config, id datadir.Identity, self metadata.Node, o RestoreOptions, log *slog.Logger) error {
 	dir := c.Load().Dir
 	if err := id.Save(dir); err != nil {
 		return err
@@ -202,7 +202,7 @@ type restoreJob struct {
 	config  *config.Config
 	node    *node.Offline
 	id      datadir.Identity
-	self    cluster.Node // this node's record for the cluster metadata
+	self    metadata.Node // this node's record for the cluster metadata
 	plan    *backup.Plan
 	out     io.Writer
 	extract *extractJob // see RestoreOptions
@@ -342,8 +342,8 @@ func (r *restoreJob) loadShard(ctx context.Context, e *engine.Engine, s *backup.
 }
 
 // createMetaGroup bootstraps the meta group with cluster metadata that keeps the shards and slots of before.
-func (r *restoreJob) createMetaGroup(ctx context.Context, before *cluster.Document) error {
-	d, err := cluster.Restored(*before, r.id.Cluster, r.self)
+func (r *restoreJob) createMetaGroup(ctx context.Context, before *metadata.Cluster) error {
+	d, err := metadata.Restored(*before, r.id.Cluster, r.self)
 	if err != nil {
 		return fmt.Errorf("the cluster metadata: %w", err)
 	}
@@ -370,7 +370,7 @@ func (r *restoreJob) createMetaGroup(ctx context.Context, before *cluster.Docume
 		return err
 	}
 	// refused if an interrupted run already did it
-	if err := meta.Found(ctx, d); err != nil && !errors.Is(err, cluster.ErrRefused) {
+	if err := meta.Found(ctx, d); err != nil && !errors.Is(err, metadata.ErrRefused) {
 		return fmt.Errorf("the cluster metadata: %w", err)
 	}
 	return nil
@@ -378,7 +378,7 @@ func (r *restoreJob) createMetaGroup(ctx context.Context, before *cluster.Docume
 
 // withRestoredDatabases returns d with the limits and policies of databases at the restored point in time. If their
 // record is damaged, it keeps the backup's, and withRestoredUsers prints the warning.
-func (r *restoreJob) withRestoredDatabases(ctx context.Context, d cluster.Document) (cluster.Document, error) {
+func (r *restoreJob) withRestoredDatabases(ctx context.Context, d metadata.Cluster) (metadata.Cluster, error) {
 	list, found, err := r.plan.Databases(ctx)
 	if found {
 		d.SplitTransactions, found, err = r.plan.SplitTransactions(ctx)
@@ -397,7 +397,7 @@ func (r *restoreJob) withRestoredDatabases(ctx context.Context, d cluster.Docume
 
 // withRestoredUsers returns d with the ACL users of the restored point in time, which may differ from the backup's. If
 // their record is damaged, it prints a warning and keeps the backup's users.
-func (r *restoreJob) withRestoredUsers(ctx context.Context, d cluster.Document) (cluster.Document, error) {
+func (r *restoreJob) withRestoredUsers(ctx context.Context, d metadata.Cluster) (metadata.Cluster, error) {
 	lines, found, err := r.plan.Users(ctx)
 	if errors.Is(err, backup.ErrDamaged) { // do not fail the restore of the data for this
 		_, _ = fmt.Fprintf(r.out, "warning: the ACL users are those of the backup, without later changes: %v\n", err)

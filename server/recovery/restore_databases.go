@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -29,7 +29,7 @@ type Extraction struct {
 
 // ExtractDatabases writes the keys and the search indexes that some databases have at a plan's target to an RDB file. It fails if the
 // backups omit one of them. The configured data directory must be empty, and is of no further use afterwards.
-func ExtractDatabases(ctx context.Context, c *config.Config, p *backup.Plan, databases cluster.DatabaseSet, to io.Writer, log *slog.Logger) (*Extraction, error) {
+func ExtractDatabases(ctx context.Context, c *config.Config, p *backup.Plan, databases metadata.DatabaseSet, to io.Writer, log *slog.Logger) (*Extraction, error) {
 	x := &extractJob{databases: databases, file: rdb.NewFileWriter(to, rdb.TimedVersion)}
 	if err := Restore(ctx, c, RestoreOptions{Plan: p, Out: io.Discard, extract: x}, log); err != nil {
 		return nil, err
@@ -39,13 +39,13 @@ func ExtractDatabases(ctx context.Context, c *config.Config, p *backup.Plan, dat
 
 // extractJob is the state of one call of ExtractDatabases.
 type extractJob struct {
-	databases cluster.DatabaseSet
+	databases metadata.DatabaseSet
 	file      *rdb.FileWriter
 	result    Extraction
 }
 
 // run writes the databases from the stores of a restore, whose slots have the owners that d names.
-func (x *extractJob) run(ctx context.Context, r *restoreJob, d *cluster.Document) error {
+func (x *extractJob) run(ctx context.Context, r *restoreJob, d *metadata.Cluster) error {
 	if omitted := d.OmittedDatabases().Intersect(x.databases); !omitted.IsZero() {
 		return errors.New(backup.DescribeOmitted(omitted))
 	}
@@ -73,7 +73,7 @@ func (x *extractJob) run(ctx context.Context, r *restoreJob, d *cluster.Document
 }
 
 // writeShard writes one shard's part of some databases. A database's definitions are taken from the owner of its first slot.
-func (x *extractJob) writeShard(ctx context.Context, keys *keyspace.Keyspace, databases cluster.DatabaseSet) error {
+func (x *extractJob) writeShard(ctx context.Context, keys *keyspace.Keyspace, databases metadata.DatabaseSet) error {
 	hasDefinitions := func(db int) bool { return databases.Has(db) && keys.SlotsOf(db).State(0) == keyspace.Owned }
 	feeds := slices.Clone(keys.Feeds().Definitions())
 	x.result.Feeds = append(x.result.Feeds, slices.DeleteFunc(feeds, func(f keyspace.FeedDefinition) bool { return !hasDefinitions(f.DB) })...)

@@ -17,7 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -32,7 +32,7 @@ import (
 // lived is a cluster in this process, of which backups are taken and whose log is kept.
 type lived struct {
 	t      *testing.T
-	md     cluster.Document
+	md     metadata.Cluster
 	shards map[uint32]*livedShard
 	bucket backup.Bucket
 	now    int64 // of backups
@@ -68,8 +68,8 @@ func openLived(t *testing.T, fs vfs.FS, dir string) *engine.Engine {
 
 func live(t *testing.T, bucket backup.Bucket, shards int) *lived {
 	t.Helper()
-	self := cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: 1}
-	d, err := cluster.Found(strings.Repeat("c", 40), livedSeed, self, shards, 3)
+	self := metadata.Node{ID: metadata.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: 1}
+	d, err := metadata.Found(strings.Repeat("c", 40), livedSeed, self, shards, 3)
 	must(t, err)
 	l := &lived{t: t, md: d, shards: map[uint32]*livedShard{}, bucket: bucket, now: 1_800_000_000_000}
 	for i := range d.Shards {
@@ -145,7 +145,7 @@ func (l *lived) keep(shard uint32, log []backup.Entry, from, to uint64) {
 	}
 }
 
-func (l *lived) Metadata(context.Context) (cluster.Document, error) {
+func (l *lived) Metadata(context.Context) (metadata.Cluster, error) {
 	d := l.md.Clone()
 	for i := range d.Shards {
 		d.Shards[i].Born = true
@@ -178,11 +178,11 @@ func (l *lived) Snapshot(_ context.Context, shard uint32) (io.ReadCloser, error)
 func (*lived) EndLogLease(context.Context, string) {}
 
 // Cut implements backup.Source. Nothing is written meanwhile.
-func (l *lived) Cut(context.Context) (cluster.Cut, error) {
-	cut := cluster.Cut{Time: l.now, Shards: map[uint32]cluster.Position{}}
+func (l *lived) Cut(context.Context) (metadata.Cut, error) {
+	cut := metadata.Cut{Time: l.now, Shards: map[uint32]metadata.Position{}}
 	for shard, s := range l.shards {
 		last := s.log[len(s.log)-1]
-		cut.Shards[shard] = cluster.Position{Index: last.Index, Term: last.Term}
+		cut.Shards[shard] = metadata.Position{Index: last.Index, Term: last.Term}
 	}
 	return cut, nil
 }

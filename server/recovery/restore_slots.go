@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -39,7 +39,7 @@ type shardSlots struct {
 	lastMigration uint64 // the highest migration ID that the shard has seen
 	index         uint64 // of the checkpoint
 	hasLeftovers  bool   // the shard had not finished dropping the slots that it has released
-	omitsKeys     bool   // see cluster.Shard.OmitsKeys
+	omitsKeys     bool   // see metadata.Shard.OmitsKeys
 }
 
 func readShardSlots(e *engine.Engine) *shardSlots {
@@ -122,7 +122,7 @@ func (r *restoreJob) findOwners(ctx context.Context, o slotOwners) (list []slotM
 
 // assignSlots gives each slot exactly one owner, persists the final cuts and ends all migrations. It returns the
 // backup's cluster metadata with the plan's shards and the resulting slot maps.
-func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*cluster.Document, error) {
+func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*metadata.Cluster, error) {
 	slotMaps, err := r.findOwners(ctx, o)
 	if err != nil {
 		return nil, err
@@ -134,15 +134,15 @@ func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*cluster.Do
 	if err != nil {
 		return nil, err
 	}
-	d.Migrations, d.Moves, d.Shards = nil, nil, nil // cluster.Restored places the shards
+	d.Migrations, d.Moves, d.Shards = nil, nil, nil // metadata.Restored places the shards
 	for i := range r.plan.Shards {
 		id := r.plan.Shards[i].State.ID
-		d.Shards = append(d.Shards, cluster.Shard{ID: id, OmitsKeys: o[id].omitsKeys})
+		d.Shards = append(d.Shards, metadata.Shard{ID: id, OmitsKeys: o[id].omitsKeys})
 		d.LastShard, d.NextID = max(d.LastShard, id), max(d.NextID, o[id].lastMigration+1)
 	}
-	var placements []cluster.Placement
+	var placements []metadata.Placement
 	for _, m := range slotMaps {
-		p := cluster.Placement{Databases: m.databases, Slots: map[uint32][]cluster.Range{}}
+		p := metadata.Placement{Databases: m.databases, Slots: map[uint32][]metadata.Range{}}
 		for _, s := range d.Shards {
 			p.Slots[s.ID] = keyspace.SlotsWhere(func(slot uint16) bool { return m.owners[slot] == s.ID })
 		}

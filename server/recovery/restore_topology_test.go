@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/buckettest"
@@ -50,14 +50,14 @@ func (c *reshardedCluster) write(shard uint32, args [][]byte) {
 	c.do(c.shards[shard], args)
 }
 
-func (c *reshardedCluster) apply(op cluster.Op) {
+func (c *reshardedCluster) apply(op metadata.Op) {
 	var err error
 	c.md, err = op.Apply(c.md)
 	must(c.t, err)
 }
 
 func (c *reshardedCluster) addShard() {
-	c.apply(cluster.AddShards{Count: 1})
+	c.apply(metadata.AddShards{Count: 1})
 	id := c.md.LastShard
 	c.shards[id] = &livedShard{Engine: openLived(c.t, vfs.NewMem(), "db"), term: 1}
 	c.elect(c.shards[id])
@@ -65,7 +65,7 @@ func (c *reshardedCluster) addShard() {
 }
 
 func (c *reshardedCluster) removeShard(id uint32) {
-	c.apply(cluster.RemoveShard{Shard: id})
+	c.apply(metadata.RemoveShard{Shard: id})
 	delete(c.shards, id)
 }
 

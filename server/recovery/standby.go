@@ -13,7 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
@@ -54,15 +55,15 @@ func backupTime(b *backup.Backup) int64 { return cmp.Or(b.Manifest.Marked, b.Man
 
 // asStandby converts restored cluster metadata into that of a standby of the backup's cluster. The replica counts come
 // from the local configuration, since the standby has different nodes than its source.
-func asStandby(d cluster.Document, b *backup.Backup, v *config.Values) (cluster.Document, error) {
+func asStandby(d metadata.Cluster, b *backup.Backup, v *config.Values) (metadata.Cluster, error) {
 	own := &v.Cluster
-	d.Source, d.RestorePoint = b.Cluster, &cluster.StandbyRestorePoint{Cut: cluster.Cut{Time: backupTime(b)}, Before: backupTime(b)}
+	d.Source, d.RestorePoint = b.Cluster, &metadata.StandbyRestorePoint{Cut: metadata.Cut{Time: backupTime(b)}, Before: backupTime(b)}
 	d.ReplicationFactor = own.Replicas
-	d, err := cluster.SetReadReplicas{Replicas: own.ReadReplicas}.Apply(d)
+	d, err := metadata.SetReadReplicas{Replicas: own.ReadReplicas}.Apply(d)
 	if err != nil {
 		return d, fmt.Errorf("read-replicas: %w", err)
 	}
-	users := cluster.FollowUsers{Users: standby.UsersToFollow(d.Users.Lines(), v, nil)}
+	users := metadata.FollowUsers{Users: standby.UsersToFollow(d.Users.Lines(), v, nil)}
 	d.Users = nil // discard whether the users came from the source's files
 	return users.Apply(d)
 }
@@ -96,7 +97,7 @@ const sourceCopyDir = "source-backup"
 
 // copySource backs up the cluster that a standby follows directly into sourceCopyDir, and opens that location. It
 // reuses an intact backup left by an interrupted restore.
-func copySource(ctx context.Context, c *config.Config, api *cluster.AdminClient) (*backup.Location, error) {
+func copySource(ctx context.Context, c *config.Config, api *admin.Client) (*backup.Location, error) {
 	dir := filepath.Join(c.Load().Dir, sourceCopyDir)
 	bucket := backup.OpenFolder(vfs.Default, dir)
 	if location, err := backup.Open(ctx, bucket); err == nil {

@@ -8,7 +8,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/internal/access/acl"
 )
 
@@ -40,8 +40,8 @@ func TestFailedUserChangeDisconnectsDeletedUsers(t *testing.T) {
 		return done
 	}
 	Ask(ts.host, logIn)
-	_, err = ts.host.Node.Member.ChangeUsers(context.Background(), func(*cluster.Users) (*cluster.ChangeUsers, error) {
-		return &cluster.ChangeUsers{Remove: []string{"bob"}}, nil
+	_, err = ts.host.Node.Member.ChangeUsers(context.Background(), func(*metadata.Users) (*metadata.ChangeUsers, error) {
+		return &metadata.ChangeUsers{Remove: []string{"bob"}}, nil
 	})
 	if err != nil {
 		t.Fatal(err)

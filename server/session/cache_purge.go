@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -96,7 +96,7 @@ func (p *purgeRun) run() (reply []byte) {
 // locate returns the shard for the cursor, which it may advance, or an error text. Both are zero if no slots are left.
 func (p *purgeRun) locate() (shard uint32, why string) {
 	switch m, slot := (master{host: p.host}), gather.CursorSlot(p.Cursor); {
-	case slot >= cluster.Slots:
+	case slot >= metadata.Slots:
 	case !p.host.Node.Clustered:
 		if shard = p.host.Node.Routing.Load().OwnerIn(p.db, slot).Shard; shard == node.Nobody {
 			why = NoLeader.Error()
@@ -129,7 +129,7 @@ func (p *purgeRun) purgeRange(sh *node.Shard) []byte {
 	}
 	table, first := sh.Engine.Keys().SlotsOf(p.db), gather.CursorSlot(p.Cursor)
 	end := first
-	for end < cluster.Slots && table.State(uint16(end)) == keyspace.Owned {
+	for end < metadata.Slots && table.State(uint16(end)) == keyspace.Owned {
 		end++
 	}
 	if end == first {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -51,7 +51,7 @@ func TestKeysAreListedOnceDuringMigration(t *testing.T) {
 	old := x.host.Node.Routing.Load()
 	slot := keyspace.Slot([]byte("b"))
 	next := *old
-	next.Importers = []node.ImportingShard{{Slots: []cluster.Range{{From: slot, To: slot}}, Shard: target}}
+	next.Importers = []node.ImportingShard{{Slots: []metadata.Range{{From: slot, To: slot}}, Shard: target}}
 	x.host.Node.SetRouting(&next)
 	x.step(target, command.SlotsBeginImport, "b")
 	checkKeys("importing")
@@ -102,7 +102,7 @@ func TestFlushAllDuringMigration(t *testing.T) {
 	flusher.Send(servertest.Line("FLUSHALL"))
 	servertest.Eventually(t, "the first shard is empty", func() bool { return c.Do("GET", "b") == "$-1\r\n" })
 	slot := keyspace.Slot([]byte("d"))
-	if err := x.migrate(1, cluster.Range{From: slot, To: slot}); err != nil {
+	if err := x.migrate(1, metadata.Range{From: slot, To: slot}); err != nil {
 		t.Fatal(err)
 	}
 	x.step(x.shards[1], command.SlotsThaw, "a")

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/server/session/internal/uplink"
 )
@@ -21,7 +21,7 @@ type remoteMonitor struct {
 }
 
 // remoteMonitors has those of one client, by node.
-type remoteMonitors map[cluster.NodeID]*remoteMonitor
+type remoteMonitors map[metadata.NodeID]*remoteMonitor
 
 // poll connects a monitor to the nodes that it needs, and disconnects it from others.
 func (list remoteMonitors) poll(s *session) {
@@ -37,7 +37,7 @@ func (list remoteMonitors) poll(s *session) {
 		return
 	}
 	for _, n := range rt.View.Metadata.Nodes {
-		if list[n.ID] == nil && n.State != cluster.NodeGone && string(n.ID) != s.host.Forwarding.self {
+		if list[n.ID] == nil && n.State != metadata.NodeGone && string(n.ID) != s.host.Forwarding.self {
 			x := &remoteMonitor{session: s, dialedAt: now}
 			list[n.ID], x.link = x, s.loop.uplinks.Open(string(n.ID), x)
 		}

@@ -3,7 +3,8 @@ package session
 import (
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -34,11 +35,11 @@ type routingTable struct{ *node.Routing }
 func (t routingTable) ShardOf(db, slot int) uint32 { return t.OwnerIn(db, slot).Shard }
 
 func (t routingTable) Splits(db int, class command.Dependency) bool {
-	return t.View.Metadata.Splits(db, class)
+	return status.Splits(t.View.Metadata, db, class)
 }
 
 func (t routingTable) IsMigrating(db int) bool {
-	return slices.ContainsFunc(t.View.Metadata.Migrations, func(m cluster.Migration) bool { return m.Databases.OrAll().Has(db) })
+	return slices.ContainsFunc(t.View.Metadata.Migrations, func(m metadata.Migration) bool { return m.Databases.OrAll().Has(db) })
 }
 
 // router returns the router for the loop's current command.

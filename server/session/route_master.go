@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/search/index"
@@ -117,7 +117,7 @@ const (
 func (m *master) shardOf(slot int) uint32 {
 	x := m.replicas[m.routing.Slots[slot]]
 	for _, t := range m.routing.Importers {
-		if slices.ContainsFunc(t.Slots, func(r cluster.Range) bool { return int(r.From) <= slot && slot <= int(r.To) }) {
+		if slices.ContainsFunc(t.Slots, func(r metadata.Range) bool { return int(r.From) <= slot && slot <= int(r.To) }) {
 			if target := m.replica(t.Shard.ID); target.lists(slot) && (target.covered || !x.lists(slot)) {
 				x = target
 			}

@@ -3,7 +3,8 @@ package session
 import (
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/internal/forwarding/traffic"
@@ -57,22 +58,22 @@ func (s *session) probeScripts(r *request, p *route.Plan) {
 
 // Traffic answers a request for the node's counts. For a check, it adds the blocked clients and the Redis replicas, which may send
 // nothing during the watch. It must not be called on a loop.
-func (d nodeSessions) Traffic(q cluster.TrafficRequest) (cluster.NodeTraffic, error) {
+func (d nodeSessions) Traffic(q control.TrafficRequest) (control.NodeTraffic, error) {
 	h := d[0].host
 	t := h.traffic.Answer(q)
 	if q.Databases.IsZero() {
 		return t, nil
 	}
-	for _, part := range Ask(h, func(l *Loop) (t cluster.NodeTraffic) {
-		add := func(c cluster.TrafficClass) {
-			t.Counts = append(t.Counts, cluster.TrafficCount{TrafficClass: c, Count: 1})
+	for _, part := range Ask(h, func(l *Loop) (t control.NodeTraffic) {
+		add := func(c status.TrafficClass) {
+			t.Counts = append(t.Counts, status.TrafficCount{TrafficClass: c, Count: 1})
 		}
 		for _, s := range l.sessions {
 			if x := s.keyWaits.current; x != nil && q.Databases.Has(x.caller.db) {
 				traffic.ClassifyBlocked(s.identity.UserName(), x.entry.callIn(x.caller.db, x.args), add)
 				t.Requests++
 			} else if s.listener.IsReplica() {
-				add(cluster.TrafficClass{Dependency: command.RedisReplica, Command: "PSYNC", User: s.identity.UserName()})
+				add(status.TrafficClass{Dependency: command.RedisReplica, Command: "PSYNC", User: s.identity.UserName()})
 			}
 		}
 		return t

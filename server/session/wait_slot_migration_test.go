@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 )
@@ -25,7 +25,7 @@ func TestBackpressureAppliesToImportedRecords(t *testing.T) {
 	}
 	sh.Checkpoints.Failing.Store(true)
 	defer sh.Checkpoints.Failing.Store(false)
-	if err := m.Brake(sh, append(others, records)); !errors.Is(err, cluster.ErrBusy) {
+	if err := m.Brake(sh, append(others, records)); !errors.Is(err, control.ErrBusy) {
 		t.Errorf("Brake with records returned %v, want ErrBusy", err)
 	}
 	if err := m.Brake(sh, others); err != nil {

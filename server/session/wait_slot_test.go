@@ -12,7 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/agent"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
@@ -27,7 +29,7 @@ type twoShards struct {
 	shards [2]*node.Shard
 
 	mu sync.Mutex
-	d  cluster.Document
+	d  metadata.Cluster
 }
 
 func startTwoShards(t *testing.T, directives ...string) *twoShards {
@@ -40,8 +42,8 @@ func startShards(t *testing.T, retryTimeout time.Duration, directives []string) 
 	t.Helper()
 	ts := startHost(t, retryTimeout, append([]string{"cluster-enabled yes", "enable-debug-command yes"}, directives...))
 	x := &twoShards{testServer: ts, shards: [2]*node.Shard{ts.host.Node.Sole(), servertest.OpenExtraShard(ts.t, ts.host.Node, 2)}}
-	self := cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "here:1", Peer: "here:2", FeatureLevel: 1, State: cluster.NodeUp}
-	d, err := cluster.Found(strings.Repeat("c", 40), 1, self, 2, 1)
+	self := metadata.Node{ID: metadata.NodeID(strings.Repeat("a", 40)), Client: "here:1", Peer: "here:2", FeatureLevel: 1, State: metadata.NodeUp}
+	d, err := metadata.Found(strings.Repeat("c", 40), 1, self, 2, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,21 +64,21 @@ func (x *twoShards) route() { x.host.Node.SetRouting(x.routes()) }
 // routes returns the routing for the current cluster metadata.
 func (x *twoShards) routes() *node.Routing {
 	d := x.d.Clone()
-	r := node.ViewRouting(cluster.NewView(&d), x.shards[:], d.Nodes[0].ID)
+	r := node.ViewRouting(metadata.NewView(&d), x.shards[:], d.Nodes[0].ID)
 	r.View, r.List = x.host.Node.Member.View(), x.host.Node.Shards.Load()
 	return r
 }
 
 // View implements cluster.MigrationDocument.
-func (x *twoShards) View() *cluster.View {
+func (x *twoShards) View() *metadata.View {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	d := x.d.Clone()
-	return cluster.NewView(&d)
+	return metadata.NewView(&d)
 }
 
 // Do implements cluster.MigrationDocument.
-func (x *twoShards) Do(_ context.Context, o cluster.Op) (*cluster.View, error) {
+func (x *twoShards) Do(_ context.Context, o metadata.Op) (*metadata.View, error) {
 	x.mu.Lock()
 	d, err := o.Apply(x.d)
 	if err == nil {
@@ -92,7 +94,7 @@ func (x *twoShards) step(sh *node.Shard, step, key string) {
 	x.t.Helper()
 	slot := keyspace.Slot([]byte(key))
 	args := command.SlotsArgs(step, 7, 1, []keyspace.SlotRange{{From: slot, To: slot}})
-	replies, err := cluster.GroupLog{Group: sh.Group, Loop: membership.MigrationLoop}.Propose(x.t.Context(), [][][]byte{args})
+	replies, err := control.GroupLog{Group: sh.Group, Loop: membership.MigrationLoop}.Propose(x.t.Context(), [][][]byte{args})
 	if err == nil {
 		err = replies[0].Err()
 	}
@@ -115,16 +117,16 @@ func (x *twoShards) waits() {
 }
 
 // migrate moves slots from one shard to the other.
-func (x *twoShards) migrate(from int, slots cluster.Range) error {
-	v, err := x.Do(x.t.Context(), cluster.MigrateSlots{From: uint32(1 + from), To: uint32(2 - from), Slots: []cluster.Range{slots}})
+func (x *twoShards) migrate(from int, slots metadata.Range) error {
+	v, err := x.Do(x.t.Context(), metadata.MigrateSlots{From: uint32(1 + from), To: uint32(2 - from), Slots: []metadata.Range{slots}})
 	if err != nil {
 		return err
 	}
-	log := func(id uint32) cluster.ShardLog {
-		return cluster.GroupLog{Group: x.shards[id-1].Group, Loop: membership.MigrationLoop}
+	log := func(id uint32) control.ShardLog {
+		return control.GroupLog{Group: x.shards[id-1].Group, Loop: membership.MigrationLoop}
 	}
 	source := x.shards[from]
-	return cluster.NewMigrator(cluster.MigratorOptions{
+	return agent.NewMigrator(agent.MigratorOptions{
 		Metadata: x, Source: log(uint32(1 + from)), Export: source.Engine.SlotExport, Seed: source.Engine.Keys().Seed, Target: log, Few: 16,
 	}).Run(x.t.Context(), v.Metadata.Migrations[0].ID)
 }
@@ -134,7 +136,7 @@ func TestWatchFollowsItsSlotToAnotherLocalShard(t *testing.T) {
 	x := startTwoShards(t)
 	c := x.dial()
 	c.Must("WATCH b", "+OK\r\n")
-	if err := x.migrate(0, cluster.Range{From: 3300, To: 3300}); err != nil {
+	if err := x.migrate(0, metadata.Range{From: 3300, To: 3300}); err != nil {
 		t.Fatal(err)
 	}
 	c.Must("WATCH b", "+OK\r\n")
@@ -295,7 +297,7 @@ func TestPipelinesWhileSlotsMove(t *testing.T) {
 			go func() { ended <- countUp(stop, c, "client"+strconv.Itoa(n)+":") }()
 		}
 		for i := range long.Or(12, 2) {
-			if err := x.migrate(i%2, cluster.Range{From: 1000, To: 7000}); err != nil {
+			if err := x.migrate(i%2, metadata.Range{From: 1000, To: 7000}); err != nil {
 				t.Error(err)
 			}
 		}

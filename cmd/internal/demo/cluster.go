@@ -15,7 +15,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -89,10 +91,10 @@ func (c *localCluster) bootstrap(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := c.await(ctx, func(r *cluster.Report) bool { return len(r.Nodes) == firstNodes && isHealthy(r) }); err != nil {
+	if err := c.await(ctx, func(r *status.Report) bool { return len(r.Nodes) == firstNodes && isHealthy(r) }); err != nil {
 		return err
 	}
-	spread := cluster.SpreadDatabasesRequest{Shards: firstNodes}
+	spread := admin.SpreadDatabasesRequest{Shards: firstNodes}
 	spread.Force = true
 	spread.Databases, _ = keyspace.ParseDatabaseSet(strconv.Itoa(cacheDB))
 	if err := c.nodes[0].admin().Call(ctx, http.MethodPost, "/v1/placement/spread", spread, nil); err != nil {
@@ -166,8 +168,8 @@ func (c *localCluster) launch(n *node) error {
 
 func (n *node) logFile() string { return n.dir + ".log" }
 
-func (n *node) admin() *cluster.AdminClient {
-	return &cluster.AdminClient{Address: loopback(n.port + adminPortOffset), HTTP: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
+func (n *node) admin() *admin.Client {
+	return &admin.Client{Address: loopback(n.port + adminPortOffset), HTTP: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
 }
 
 // kill sends SIGKILL to the node if it runs, and waits until it has exited.
@@ -191,7 +193,7 @@ func (n *node) checkRunning() error {
 }
 
 // await polls the status until it satisfies done. All nodes must have been started.
-func (c *localCluster) await(ctx context.Context, done func(*cluster.Report) bool) error {
+func (c *localCluster) await(ctx context.Context, done func(*status.Report) bool) error {
 	for {
 		for _, n := range c.nodes {
 			if err := n.checkRunning(); err != nil {
@@ -208,38 +210,38 @@ func (c *localCluster) await(ctx context.Context, done func(*cluster.Report) boo
 	}
 }
 
-func hasLeaders(r *cluster.Report) bool {
-	return !slices.ContainsFunc(r.Groups, func(g cluster.GroupReport) bool { return g.Leader == "" })
+func hasLeaders(r *status.Report) bool {
+	return !slices.ContainsFunc(r.Groups, func(g status.GroupReport) bool { return g.Leader == "" })
 }
 
 // isHealthy reports whether all nodes answer, and no replica or slot is moving.
-func isHealthy(r *cluster.Report) bool {
-	return r.Settled && hasLeaders(r) && !slices.ContainsFunc(r.Nodes, func(n cluster.NodeReport) bool { return !n.Answers })
+func isHealthy(r *status.Report) bool {
+	return r.Settled && hasLeaders(r) && !slices.ContainsFunc(r.Nodes, func(n status.NodeReport) bool { return !n.Answers })
 }
 
 // sharesOf returns the fraction of a database's slots that each node leads.
-func (c *localCluster) sharesOf(r *cluster.Report, db int) []float64 {
+func (c *localCluster) sharesOf(r *status.Report, db int) []float64 {
 	shares := make([]float64, len(c.nodes))
 	for _, g := range r.Groups {
 		i := slices.IndexFunc(c.nodes, func(n *node) bool {
-			return slices.ContainsFunc(r.Nodes, func(m cluster.NodeReport) bool { return m.ID == g.Leader && m.Client == loopback(n.port) })
+			return slices.ContainsFunc(r.Nodes, func(m status.NodeReport) bool { return m.ID == g.Leader && m.Client == loopback(n.port) })
 		})
 		if i < 0 {
 			continue
 		}
 		slots := g.Slots
-		if p := slices.IndexFunc(r.Placements, func(p cluster.Placement) bool { return p.Databases.Has(db) }); p >= 0 {
+		if p := slices.IndexFunc(r.Placements, func(p metadata.Placement) bool { return p.Databases.Has(db) }); p >= 0 {
 			slots = r.Placements[p].Slots[g.Group]
 		}
 		for _, s := range slots {
-			shares[i] += float64(s.To-s.From+1) / cluster.Slots
+			shares[i] += float64(s.To-s.From+1) / metadata.Slots
 		}
 	}
 	return shares
 }
 
 // leaderOf returns the node that leads the shard of a whole database, or nil.
-func (c *localCluster) leaderOf(r *cluster.Report, db int) *node {
+func (c *localCluster) leaderOf(r *status.Report, db int) *node {
 	if i := slices.Index(c.sharesOf(r, db), 1); i >= 0 {
 		return c.nodes[i]
 	}

@@ -19,7 +19,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 // Step is an action on the running cluster.
@@ -135,7 +135,7 @@ func (d *demo) start(ctx context.Context) error {
 // killLeader is the step Kill.
 func (d *demo) killLeader(ctx context.Context) error {
 	var victim *node
-	err := d.cluster.await(ctx, func(r *cluster.Report) bool {
+	err := d.cluster.await(ctx, func(r *status.Report) bool {
 		victim = d.cluster.leaderOf(r, queueDB)
 		return victim != nil && r.Settled && d.ledger.count() > 0
 	})
@@ -202,7 +202,7 @@ func (d *demo) addNode(ctx context.Context) error {
 	}
 	d.printf("Started node %d. Without any command, the cluster gives it a part of the cache:\n\n", n.number)
 	var printed string
-	err = d.cluster.await(ctx, func(r *cluster.Report) bool {
+	err = d.cluster.await(ctx, func(r *status.Report) bool {
 		shares := d.cluster.sharesOf(r, cacheDB)
 		if line := describeShares(shares); line != printed && hasLeaders(r) {
 			d.printf("  %s\n", line)

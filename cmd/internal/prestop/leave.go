@@ -6,7 +6,9 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 // replication is the number of replicas and read replicas per shard.
@@ -15,8 +17,8 @@ type replication struct{ replicas, readers int }
 // leave takes the next step of a scale-down, and returns the reason to keep waiting. A removed node exits, which ends
 // its hook. The responsive surplus node with the lowest ordinal acts for all of them, including those that are down,
 // and removes itself last.
-func (h *hook) leave(ctx context.Context, r *cluster.Report, ordinals map[cluster.NodeID]int) string {
-	var surplus []cluster.NodeReport
+func (h *hook) leave(ctx context.Context, r *status.Report, ordinals map[metadata.NodeID]int) string {
+	var surplus []status.NodeReport
 	remaining := h.replicas
 	for _, n := range r.Nodes {
 		switch ordinal, ok := ordinals[n.ID]; {
@@ -30,13 +32,13 @@ func (h *hook) leave(ctx context.Context, r *cluster.Report, ordinals map[cluste
 		}
 	}
 	for _, n := range surplus {
-		if n.State == cluster.NodeDraining {
+		if n.State == metadata.NodeDraining {
 			continue
 		}
 		if err := h.lowerReplication(ctx, r, remaining); err != nil {
 			return err.Error()
 		}
-		if err := h.call(ctx, http.MethodPost, cluster.NodePath(string(n.ID), "/drain"), nil); err != nil {
+		if err := h.call(ctx, http.MethodPost, admin.NodePath(string(n.ID), "/drain"), nil); err != nil {
 			return fmt.Sprintf("cannot drain %s yet: %v", n.Client, err)
 		}
 		if !slices.Contains(h.drained, n.ID) {
@@ -50,7 +52,7 @@ func (h *hook) leave(ctx context.Context, r *cluster.Report, ordinals map[cluste
 		if n.ID == h.Node && len(surplus) > 1 {
 			continue
 		}
-		if err := h.call(ctx, http.MethodDelete, cluster.NodePath(string(n.ID), ""), nil); err != nil {
+		if err := h.call(ctx, http.MethodDelete, admin.NodePath(string(n.ID), ""), nil); err != nil {
 			return fmt.Sprintf("cannot remove %s yet: %v", n.Client, err)
 		}
 	}
@@ -59,7 +61,7 @@ func (h *hook) leave(ctx context.Context, r *cluster.Report, ordinals map[cluste
 
 // lowerReplication fits the replicas of each shard into the remaining nodes, because the cluster refuses a drain
 // otherwise.
-func (h *hook) lowerReplication(ctx context.Context, r *cluster.Report, remaining int) error {
+func (h *hook) lowerReplication(ctx context.Context, r *status.Report, remaining int) error {
 	if r.ReplicationFactor+r.ReadReplicas <= remaining {
 		return nil
 	}
@@ -83,9 +85,9 @@ func (h *hook) restoreReplication(ctx context.Context) error {
 }
 
 func (h *hook) setReplication(ctx context.Context, to replication) error {
-	err := h.call(ctx, http.MethodPut, "/v1/replication-factor", cluster.SetReplicas{Replicas: to.replicas})
+	err := h.call(ctx, http.MethodPut, "/v1/replication-factor", admin.SetReplicas{Replicas: to.replicas})
 	if err == nil && h.original.readers > 0 {
-		err = h.call(ctx, http.MethodPut, "/v1/read-replicas", cluster.SetReadReplicas{Replicas: to.readers})
+		err = h.call(ctx, http.MethodPut, "/v1/read-replicas", metadata.SetReadReplicas{Replicas: to.readers})
 	}
 	if err != nil {
 		return fmt.Errorf("cannot set the number of replicas to %d: %w", to.replicas, err)
@@ -94,10 +96,10 @@ func (h *hook) setReplication(ctx context.Context, to replication) error {
 }
 
 // undrainKept returns drained nodes to service if the StatefulSet has grown again before their removal.
-func (h *hook) undrainKept(ctx context.Context, ordinals map[cluster.NodeID]int) error {
+func (h *hook) undrainKept(ctx context.Context, ordinals map[metadata.NodeID]int) error {
 	for _, id := range h.drained {
 		if ordinal, ok := ordinals[id]; ok && ordinal < h.replicas {
-			if err := h.call(ctx, http.MethodPost, cluster.NodePath(string(id), "/undrain"), nil); err != nil {
+			if err := h.call(ctx, http.MethodPost, admin.NodePath(string(id), "/undrain"), nil); err != nil {
 				return err
 			}
 		}

@@ -29,7 +29,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 const (
@@ -42,9 +43,9 @@ const (
 	headStart = 20 * time.Second
 )
 
-// Admin is the admin API of the pod's server. *cluster.AdminClient implements it.
+// Admin is the admin API of the pod's server. *admin.Client implements it.
 type Admin interface {
-	Status(ctx context.Context) (cluster.Report, error)
+	Status(ctx context.Context) (status.Report, error)
 	Call(ctx context.Context, method, path string, body, out any) error
 }
 
@@ -61,7 +62,7 @@ type Kubernetes interface {
 // Options configures Run.
 type Options struct {
 	Pod        string // the pod's name, which is also the first label of the host name that its node announces
-	Node       cluster.NodeID
+	Node       metadata.NodeID
 	Admin      Admin
 	Kubernetes Kubernetes
 	Log        *slog.Logger
@@ -77,8 +78,8 @@ type hook struct {
 	// when the release last seemed to be installed, and when stopping last seemed to cost a quorum
 	installed, unsafe time.Time
 
-	original *replication     // the cluster's settings, while the hook has lowered them
-	drained  []cluster.NodeID // nodes that the hook has drained
+	original *replication      // the cluster's settings, while the hook has lowered them
+	drained  []metadata.NodeID // nodes that the hook has drained
 }
 
 // Run returns when the node can stop. It returns an error if ctx ends first.
@@ -122,7 +123,7 @@ func (h *hook) poll(ctx context.Context) string {
 	asking, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	r, err := h.Admin.Status(asking)
-	if err == nil && !slices.ContainsFunc(r.Nodes, func(n cluster.NodeReport) bool { return n.ID == h.Node }) {
+	if err == nil && !slices.ContainsFunc(r.Nodes, func(n status.NodeReport) bool { return n.ID == h.Node }) {
 		err = errors.New("the node has been removed, and is about to exit")
 	}
 	if errors.Is(err, syscall.ECONNREFUSED) || err != nil && time.Since(h.answered) > giveUpAfter {
@@ -148,8 +149,8 @@ func (h *hook) poll(ctx context.Context) string {
 }
 
 // awaitQuorum returns the reason why the node must keep voting, or "".
-func (h *hook) awaitQuorum(ctx context.Context, ordinals map[cluster.NodeID]int) string {
-	stopsFirst, mayStopFirst, unknown := map[cluster.NodeID]bool{}, map[cluster.NodeID]bool{}, 0
+func (h *hook) awaitQuorum(ctx context.Context, ordinals map[metadata.NodeID]int) string {
+	stopsFirst, mayStopFirst, unknown := map[metadata.NodeID]bool{}, map[metadata.NodeID]bool{}, 0
 	for id, ordinal := range ordinals {
 		if ordinal > h.ordinal && (ordinal < h.replicas || h.replicas < 0) {
 			terminating, err := h.Kubernetes.Terminating(ctx, h.set+"-"+strconv.Itoa(ordinal))
@@ -177,7 +178,7 @@ func (h *hook) awaitQuorum(ctx context.Context, ordinals map[cluster.NodeID]int)
 
 // quorumRisk describes a group that would lose its quorum without the node self and the nodes in stopsFirst, or returns
 // "". It ignores groups that have no quorum to lose, and groups that cannot tolerate any failure.
-func quorumRisk(r *cluster.Report, self cluster.NodeID, stopsFirst map[cluster.NodeID]bool) string {
+func quorumRisk(r *status.Report, self metadata.NodeID, stopsFirst map[metadata.NodeID]bool) string {
 	for _, g := range r.Groups {
 		var voters, answering, remaining int
 		votes := false
@@ -204,14 +205,14 @@ func quorumRisk(r *cluster.Report, self cluster.NodeID, stopsFirst map[cluster.N
 }
 
 // ordinals returns the ordinals of the members that are pods of this StatefulSet. A cluster may have other members too.
-func (h *hook) ordinals(r *cluster.Report) map[cluster.NodeID]int {
+func (h *hook) ordinals(r *status.Report) map[metadata.NodeID]int {
 	domain := ""
 	for _, n := range r.Nodes {
 		if n.ID == h.Node {
 			_, domain, _ = strings.Cut(n.Peer, ".")
 		}
 	}
-	ordinals := map[cluster.NodeID]int{h.Node: h.ordinal}
+	ordinals := map[metadata.NodeID]int{h.Node: h.ordinal}
 	for _, n := range r.Nodes {
 		pod, rest, _ := strings.Cut(n.Peer, ".")
 		if set, ordinal, ok := splitPodName(pod); ok && set == h.set && rest == domain {
@@ -222,7 +223,7 @@ func (h *hook) ordinals(r *cluster.Report) map[cluster.NodeID]int {
 }
 
 // service returns the DNS name of the headless Service, or "" if this node does not announce its pod's name in one.
-func (h *hook) service(r *cluster.Report) string {
+func (h *hook) service(r *status.Report) string {
 	for _, n := range r.Nodes {
 		host, _, _ := net.SplitHostPort(n.Peer)
 		if domain, ok := strings.CutPrefix(host, h.Pod+"."); ok && n.ID == h.Node {

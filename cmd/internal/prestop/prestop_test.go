@@ -14,13 +14,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 )
 
 // world is a StatefulSet "cache" and its cluster. Node N has the ID "N". The first three nodes vote in the only group.
 type world struct {
-	self        cluster.NodeID
-	report      cluster.Report
+	self        metadata.NodeID
+	report      status.Report
 	replicas    int
 	apiErr      error
 	serviceGone bool
@@ -31,13 +33,13 @@ type world struct {
 }
 
 func newWorld(nodes, replicas int, down ...int) *world {
-	w := &world{replicas: replicas, report: cluster.Report{ReplicationFactor: 3, Groups: []cluster.GroupReport{{Group: 1}}}}
+	w := &world{replicas: replicas, report: status.Report{ReplicationFactor: 3, Groups: []status.GroupReport{{Group: 1}}}}
 	for i := range nodes {
-		id, up := cluster.NodeID(fmt.Sprint(i)), !slices.Contains(down, i)
-		n := cluster.Node{ID: id, Peer: fmt.Sprintf("cache-%d.cache-nodes.ns.svc:16379", i), State: cluster.NodeUp}
-		w.report.Nodes = append(w.report.Nodes, cluster.NodeReport{Node: n, Answers: up})
+		id, up := metadata.NodeID(fmt.Sprint(i)), !slices.Contains(down, i)
+		n := metadata.Node{ID: id, Peer: fmt.Sprintf("cache-%d.cache-nodes.ns.svc:16379", i), State: metadata.NodeUp}
+		w.report.Nodes = append(w.report.Nodes, status.NodeReport{Node: n, Answers: up})
 		if g := &w.report.Groups[0]; i < 3 {
-			g.Replicas = append(g.Replicas, cluster.ReplicaReport{Node: id, Role: "voter", Answers: up})
+			g.Replicas = append(g.Replicas, status.ReplicaReport{Node: id, Role: "voter", Answers: up})
 		}
 	}
 	return w
@@ -53,13 +55,13 @@ func (w *world) ServiceIsGone(_ context.Context, domain string) bool {
 	return w.serviceGone && domain == "cache-nodes.ns.svc"
 }
 
-func (w *world) index(id cluster.NodeID) int {
-	return slices.IndexFunc(w.report.Nodes, func(n cluster.NodeReport) bool { return n.ID == id })
+func (w *world) index(id metadata.NodeID) int {
+	return slices.IndexFunc(w.report.Nodes, func(n status.NodeReport) bool { return n.ID == id })
 }
 
-func (w *world) Status(context.Context) (cluster.Report, error) {
+func (w *world) Status(context.Context) (status.Report, error) {
 	if w.index(w.self) < 0 {
-		return cluster.Report{}, syscall.ECONNREFUSED
+		return status.Report{}, syscall.ECONNREFUSED
 	}
 	if w.onStatus != nil {
 		w.onStatus()
@@ -72,7 +74,7 @@ func (w *world) Status(context.Context) (cluster.Report, error) {
 func (w *world) Call(_ context.Context, method, path string, body, _ any) error {
 	id, verb, _ := strings.Cut(strings.TrimPrefix(path, "/v1/nodes/"), "/")
 	call := verb + " " + id
-	if set, ok := body.(cluster.SetReplicas); ok {
+	if set, ok := body.(admin.SetReplicas); ok {
 		call, w.report.ReplicationFactor = fmt.Sprint("replicas ", set.Replicas), set.Replicas
 	} else if method == http.MethodDelete {
 		call = "remove " + id
@@ -83,8 +85,8 @@ func (w *world) Call(_ context.Context, method, path string, body, _ any) error 
 		}
 	}
 	w.calls = append(w.calls, call)
-	if i := w.index(cluster.NodeID(id)); verb == "drain" {
-		w.report.Nodes[i].State = cluster.NodeDraining
+	if i := w.index(metadata.NodeID(id)); verb == "drain" {
+		w.report.Nodes[i].State = metadata.NodeDraining
 	} else if method == http.MethodDelete {
 		w.report.Nodes = slices.Delete(w.report.Nodes, i, i+1)
 	}
@@ -144,7 +146,7 @@ func TestRun(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()
 			w := c.world
-			w.self = cluster.NodeID(fmt.Sprint(c.pod))
+			w.self = metadata.NodeID(fmt.Sprint(c.pod))
 			err := Run(ctx, Options{Pod: fmt.Sprint("cache-", c.pod), Node: w.self, Admin: w, Kubernetes: w, Log: slog.New(slog.DiscardHandler)})
 			if calls := strings.Join(w.calls, ", "); (err != nil) != c.waits || calls != c.calls {
 				t.Errorf("%s: got error %v and calls %q, want timeout = %v and calls %q", c.name, err, calls, c.waits, c.calls)

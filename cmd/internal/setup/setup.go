@@ -12,7 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
@@ -199,8 +200,8 @@ func Join(o Options, token Token) (Node, error) {
 }
 
 // finishJoin applies the settings, with access to the backups of the cluster that has the given directives.
-func (in *installation) finishJoin(shared []cluster.Directive) (Node, error) {
-	if i := slices.IndexFunc(shared, func(d cluster.Directive) bool { return d.Name == "backup-to" }); i >= 0 {
+func (in *installation) finishJoin(shared []metadata.Directive) (Node, error) {
+	if i := slices.IndexFunc(shared, func(d metadata.Directive) bool { return d.Name == "backup-to" }); i >= 0 {
 		if err := in.allowBackups(shared[i].Value, false); err != nil {
 			return Node{}, err
 		}
@@ -240,7 +241,7 @@ func (in *installation) adoptPassword(address string) error {
 const askTimeout = 30 * time.Second
 
 // askMember returns the Pong and the shared directives of the token's member. It connects like a node that has no cluster yet.
-func askMember(token Token, v *config.Values) (pong cluster.Pong, _ []cluster.Directive, _ error) {
+func askMember(token Token, v *config.Values) (pong control.Pong, _ []metadata.Directive, _ error) {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
 	address, _, err := node.Where(ctx, token.Address)
@@ -261,7 +262,7 @@ func askMember(token Token, v *config.Values) (pong cluster.Pong, _ []cluster.Di
 		return pong, nil, err
 	}
 	defer endpoint.Close()
-	client := cluster.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
+	client := control.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
 		return endpoint.Dial(ctx, address, peer.Service{Kind: peer.Control})
 	})
 	defer client.Close()

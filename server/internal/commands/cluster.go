@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/front"
@@ -344,11 +344,11 @@ func clusterShards(c session.Client, _ [][]byte, w *resp.Writer) {
 	masters := m.Masters(roles)
 	w.Array(len(masters))
 	for _, master := range masters {
-		var slots []cluster.Range
+		var slots []metadata.Range
 		for _, shard := range master.Shards {
 			slots = append(slots, shard.Slots...)
 		}
-		slices.SortFunc(slots, func(a, b cluster.Range) int { return cmp.Compare(a.From, b.From) })
+		slices.SortFunc(slots, func(a, b metadata.Range) int { return cmp.Compare(a.From, b.From) })
 		w.Map(2)
 		w.BulkString("slots")
 		w.Array(2 * len(slots))

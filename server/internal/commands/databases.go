@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -78,7 +78,7 @@ func replyConfigured(w *resp.Writer, err error) {
 
 // replyDatabaseConfig writes the settings of a database. It omits the options that have their defaults.
 func replyDatabaseConfig(n *node.Node, db int, w *resp.Writer) {
-	d, _ := cluster.FindDatabase(n.Databases(), db)
+	d, _ := metadata.FindDatabase(n.Databases(), db)
 	fields := [][2]string{{"policy", cmp.Or(d.Policy, config.DefaultPolicyName)}}
 	if d.Redeliver {
 		fields = append(fields, [2]string{"redeliver", "yes"})
@@ -107,7 +107,7 @@ func infoDatabaseStats(f *infoSnapshot, b *infoText) {
 	n := f.host.Node
 	configs, flag := n.Databases(), map[bool]int{true: 1}
 	for db, u := range n.DatabaseUsage() {
-		c, configured := cluster.FindDatabase(configs, db)
+		c, configured := metadata.FindDatabase(configs, db)
 		lookups, evicted, expired := f.loops.Lookups[db], n.EvictedIn[db].Load(), n.ExpiredIn[db].Load()
 		if !configured && u.Keys+u.Bytes+evicted+expired == 0 && lookups == (stats.Lookups{}) {
 			continue

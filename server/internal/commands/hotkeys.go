@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -123,7 +123,7 @@ func parseHotSlots(h *session.Host, s *hotkeys.Session, args [][]byte) (errText 
 		if !ok {
 			return "Invalid or out of range slot"
 		}
-		if !slices.ContainsFunc(own, func(r cluster.Range) bool { return int(r.From) <= slot && slot <= int(r.To) }) {
+		if !slices.ContainsFunc(own, func(r metadata.Range) bool { return int(r.From) <= slot && slot <= int(r.To) }) {
 			return fmt.Sprintf("slot %d not handled by this node", slot)
 		}
 		s.Slots = append(s.Slots, uint16(slot))
@@ -142,9 +142,9 @@ func parseIntInRange(arg []byte, low, high int64) (n int, ok bool) {
 }
 
 // ownSlots returns the sorted slot ranges that this node leads, or all slots without cluster mode.
-func ownSlots(h *session.Host) (list []cluster.Range) {
+func ownSlots(h *session.Host) (list []metadata.Range) {
 	if !h.Node.Clustered {
-		return []cluster.Range{{From: 0, To: front.Slots - 1}}
+		return []metadata.Range{{From: 0, To: front.Slots - 1}}
 	}
 	m := h.Topology.Map()
 	for i := range m.Shards {
@@ -152,7 +152,7 @@ func ownSlots(h *session.Host) (list []cluster.Range) {
 			list = append(list, s.Slots...)
 		}
 	}
-	slices.SortFunc(list, func(a, b cluster.Range) int { return int(a.From) - int(b.From) })
+	slices.SortFunc(list, func(a, b metadata.Range) int { return int(a.From) - int(b.From) })
 	return list
 }
 
@@ -297,7 +297,7 @@ func writeSlotRanges(w *resp.Writer, h *session.Host, s *hotkeys.Session) {
 			if n := len(list); n > 0 && list[n-1].To+1 == slot {
 				list[n-1].To = slot
 			} else {
-				list = append(list, cluster.Range{From: slot, To: slot})
+				list = append(list, metadata.Range{From: slot, To: slot})
 			}
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -90,7 +90,7 @@ type infoSnapshot struct {
 }
 
 func (p *Process) info(c session.Client, args [][]byte, _ *resp.Writer) {
-	db, _ := cluster.FindDatabase(c.Host().Node.Databases(), c.DB())
+	db, _ := metadata.FindDatabase(c.Host().Node.Databases(), c.DB())
 	srv, viewer := c.Host(), infoViewer{c.Port(), c.IsSecure(), c.User(), db.Policy}
 	c.Observe(args, func(args [][]byte, w *resp.Writer) {
 		wanted := make([]string, len(args)-1)

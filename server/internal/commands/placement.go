@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/session"
 )
@@ -48,4 +48,4 @@ func infoPlacement(f *infoSnapshot, b *infoText) {
 }
 
 // formatDatabases formats a set without commas, which separate the values of a field.
-func formatDatabases(s cluster.DatabaseSet) string { return strings.ReplaceAll(s.String(), ",", ";") }
+func formatDatabases(s metadata.DatabaseSet) string { return strings.ReplaceAll(s.String(), ",", ";") }

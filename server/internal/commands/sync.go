@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
@@ -162,7 +162,7 @@ func shardsForRDB(n *node.Node, only uint32) (shards []*node.Shard, errText stri
 		if len(d.Migrations) > 0 {
 			return nil, "ERR a database is moving between shards: try again when larder cluster status shows no migration"
 		}
-		if slices.ContainsFunc(d.Shards, func(s cluster.Shard) bool { return n.Shard(s.ID) == nil }) {
+		if slices.ContainsFunc(d.Shards, func(s metadata.Shard) bool { return n.Shard(s.ID) == nil }) {
 			return nil, "ERR this node lacks replicas of some shards: use larder export, which reads each shard from its leader"
 		}
 	}

@@ -28,7 +28,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session"
@@ -151,7 +151,7 @@ const writeGrace = 10 * time.Second
 
 // checkHost returns the reason for rejecting a request because of its Host header, or "".
 func (c *Console) checkHost(r *http.Request) string {
-	if c.Token == "" && !cluster.IsLoopbackHost(r.Host) {
+	if c.Token == "" && !admin.IsLoopbackHost(r.Host) {
 		return "the console must be opened at a loopback address unless admin-token is set"
 	}
 	return ""

@@ -11,7 +11,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/internal/access/accounts"
 	"github.com/larder-db/larder/server/internal/access/acl"
@@ -204,7 +204,7 @@ func (c *Console) logIn(w http.ResponseWriter, r *http.Request) {
 
 // checkForm returns the login for the contents of the login form. The password may be the admin-token, with any user name.
 func (c *Console) checkForm(r *http.Request, user, password string) (*login, error) {
-	if c.Token != "" && cluster.SameSecret(password, c.Token) {
+	if c.Token != "" && admin.SameSecret(password, c.Token) {
 		who := newLogin(r, c.Host.OwnLogin())
 		who.byToken = true
 		return who, nil
@@ -303,7 +303,7 @@ func sleep(ctx context.Context, d time.Duration) {
 // isLocalRequest reports whether a request comes from this machine and is addressed to it. Proxied requests do not
 // count.
 func isLocalRequest(r *http.Request) bool {
-	return session.IsLocal(addressOf(r.RemoteAddr)) && cluster.IsLoopbackHost(r.Host) && !cluster.IsProxied(r)
+	return session.IsLocal(addressOf(r.RemoteAddr)) && admin.IsLoopbackHost(r.Host) && !admin.IsProxied(r)
 }
 
 // addressOf parses a request's remote address.

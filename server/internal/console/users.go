@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 )
 
 // forbids returns the reason why a login's user may not run a keyless command, or "".
@@ -46,14 +46,14 @@ func (c *Console) checkOpenAdmin() string {
 
 // MayCall authenticates and authorizes an admin API call by an ACL user, from a console login or from basic
 // authentication. known is false if the request has neither.
-func (c *Console) MayCall(r *http.Request, changes bool) (known bool, refusal *cluster.Refusal) {
+func (c *Console) MayCall(r *http.Request, changes bool) (known bool, refusal *admin.Refusal) {
 	user, password, basic := basicAuth(r)
 	if !basic && r.Header.Get(keyHeader) == "" {
 		return false, nil
 	}
 	leave, ok := c.enter()
 	if !ok {
-		return true, &cluster.Refusal{Status: http.StatusServiceUnavailable, Why: "the server is stopping"}
+		return true, &admin.Refusal{Status: http.StatusServiceUnavailable, Why: "the server is stopping"}
 	}
 	defer leave()
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
@@ -78,7 +78,7 @@ func basicAuth(r *http.Request) (user, password string, ok bool) {
 }
 
 // caller returns the login that makes an admin API call.
-func (c *Console) caller(r *http.Request, user, password string, basic bool) (*login, *cluster.Refusal) {
+func (c *Console) caller(r *http.Request, user, password string, basic bool) (*login, *admin.Refusal) {
 	why := c.checkHost(r)
 	if _, who := c.logins.lookup(r, c.cookie(r)); why == "" && !who.hasToken() {
 		why = c.checkOpenAdmin()
@@ -91,35 +91,35 @@ func (c *Console) caller(r *http.Request, user, password string, basic bool) (*l
 		why = "basic authentication is not accepted from browsers: use the console"
 	}
 	if why != "" {
-		return nil, &cluster.Refusal{Status: http.StatusForbidden, Why: why}
+		return nil, &admin.Refusal{Status: http.StatusForbidden, Why: why}
 	}
 	if basic {
 		who, err := c.authenticate(r, user, password)
 		if err != nil {
-			return nil, &cluster.Refusal{Status: http.StatusUnauthorized, Why: err.Error()}
+			return nil, &admin.Refusal{Status: http.StatusUnauthorized, Why: err.Error()}
 		}
 		return who, nil
 	}
 	who := c.logins.find(r, c.cookie(r))
 	if who == nil {
-		return nil, &cluster.Refusal{Status: http.StatusUnauthorized, Why: notLoggedIn}
+		return nil, &admin.Refusal{Status: http.StatusUnauthorized, Why: notLoggedIn}
 	}
 	return who, nil
 }
 
 // mayCall returns the refusal if a login's user may not call the admin API, or nil.
-func (c *Console) mayCall(who *login, changes bool) *cluster.Refusal {
+func (c *Console) mayCall(who *login, changes bool) *admin.Refusal {
 	u := who.in.User()
 	switch {
 	case u == nil:
-		return &cluster.Refusal{Status: http.StatusUnauthorized, Why: notLoggedIn}
+		return &admin.Refusal{Status: http.StatusUnauthorized, Why: notLoggedIn}
 	case who.hasToken():
 		return nil
 	case c.Token != "" && u.AnyPassword(): // would bypass the token
-		return &cluster.Refusal{Status: http.StatusForbidden, Why: "a user without a password needs the admin-token here"}
+		return &admin.Refusal{Status: http.StatusForbidden, Why: "a user without a password needs the admin-token here"}
 	}
 	if why := c.Host.ForbidsAdmin(u, changes); why != "" {
-		return &cluster.Refusal{Status: http.StatusForbidden, Why: why}
+		return &admin.Refusal{Status: http.StatusForbidden, Why: why}
 	}
 	return nil
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // member is a pointer to a struct that embeds *Shard.
@@ -63,7 +63,7 @@ func (s *Set[S]) Remove(m S) {
 func (s *Set[S]) store(list []S) {
 	var data, meta []S
 	for _, m := range list {
-		if m.shard().ID == cluster.MetaGroup {
+		if m.shard().ID == metadata.MetaGroup {
 			meta = append(meta, m)
 		} else {
 			data = append(data, m)

@@ -4,12 +4,12 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 func TestSetSkipsClosingShardsAndKeepsEarlierLists(t *testing.T) {
 	var s Set[*Shard]
-	meta, first, second, closing := &Shard{ID: cluster.MetaGroup}, &Shard{ID: 1}, &Shard{ID: 2}, &Shard{ID: 3}
+	meta, first, second, closing := &Shard{ID: metadata.MetaGroup}, &Shard{ID: 1}, &Shard{ID: 2}, &Shard{ID: 3}
 	for _, sh := range []*Shard{closing, meta, second, first} {
 		s.Add(sh)
 	}

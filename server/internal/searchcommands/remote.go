@@ -10,7 +10,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/search/budget"
@@ -36,7 +36,7 @@ type conn struct {
 	out       *bufio.Writer
 	encoder   *gob.Encoder
 	decoder   *gob.Decoder
-	node      cluster.NodeID // that was dialed
+	node      metadata.NodeID // that was dialed
 	idleSince time.Time
 }
 
@@ -64,19 +64,19 @@ func (c *conn) roundTrip(req request, deadline time.Time) (*response, error) {
 type connections struct {
 	mu     lock.Leaf
 	open   map[*conn]struct{}
-	idle   map[cluster.NodeID][]*conn // the most recently used is last
+	idle   map[metadata.NodeID][]*conn // the most recently used is last
 	closed bool
 }
 
 // add registers a new connection. If it fails, it closes the connection.
-func (p *connections) add(nc net.Conn, node cluster.NodeID) (*conn, error) {
+func (p *connections) add(nc net.Conn, node metadata.NodeID) (*conn, error) {
 	c := &conn{Conn: nc, out: bufio.NewWriter(nc), decoder: gob.NewDecoder(nc), node: node}
 	c.encoder = gob.NewEncoder(c.out)
 	p.mu.Lock()
 	ok := !p.closed && len(p.open) < maxConnections
 	if ok {
 		if p.open == nil {
-			p.open, p.idle = map[*conn]struct{}{}, map[cluster.NodeID][]*conn{}
+			p.open, p.idle = map[*conn]struct{}{}, map[metadata.NodeID][]*conn{}
 		}
 		p.open[c] = struct{}{}
 	}
@@ -103,7 +103,7 @@ func (p *connections) count() int {
 }
 
 // take returns an idle connection to a node, or nil.
-func (p *connections) take(node cluster.NodeID) *conn {
+func (p *connections) take(node metadata.NodeID) *conn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	idle := p.idle[node]
@@ -133,7 +133,7 @@ func (p *connections) put(c *conn) {
 }
 
 // dropIdle closes the idle connections to a node, after one of them has failed.
-func (p *connections) dropIdle(node cluster.NodeID) {
+func (p *connections) dropIdle(node metadata.NodeID) {
 	p.mu.Lock()
 	idle := p.idle[node]
 	delete(p.idle, node)
@@ -152,7 +152,7 @@ func (p *connections) closeAll() {
 	p.discard(all...)
 }
 
-func (s *Service) dial(v *cluster.View, node cluster.NodeID, deadline time.Time) (*conn, error) {
+func (s *Service) dial(v *metadata.View, node metadata.NodeID, deadline time.Time) (*conn, error) {
 	endpoint := s.host.Node.Member.Endpoint
 	if endpoint == nil || v.Address(node) == "" {
 		return nil, errors.New("its address is unknown")
@@ -176,7 +176,7 @@ func unreachable(req *request, err error) error {
 
 // callNode is execute on another node. A write gets a new connection: if an idle one turned out to be dead, its outcome
 // would be unknown.
-func (s *Service) callNode(v *cluster.View, node cluster.NodeID, req *request, deadline time.Time) (r *response, rest pager, err error) {
+func (s *Service) callNode(v *metadata.View, node metadata.NodeID, req *request, deadline time.Time) (r *response, rest pager, err error) {
 	var c *conn
 	if !req.Op.writes() {
 		c = s.conns.take(node)

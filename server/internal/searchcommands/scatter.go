@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/search/index"
@@ -56,18 +56,18 @@ func (s *Service) shardIDs(db int) (ids []uint32, slots *index.Slots) {
 	if v == nil {
 		return nil, nil
 	}
-	var assigned []cluster.Range
+	var assigned []metadata.Range
 	for i := range v.Metadata.Shards {
 		shard := &v.Metadata.Shards[i]
 		owned := v.Metadata.SlotsIn(max(db, 0), shard)
-		migrates := func(m cluster.Migration) bool {
+		migrates := func(m metadata.Migration) bool {
 			return (m.To == shard.ID || m.From == shard.ID) && m.Databases.OrAll().Has(db)
 		}
 		if len(owned) > 0 || db == anyDatabase || s.host.Node.Clustered || slices.ContainsFunc(v.Metadata.Migrations, migrates) {
 			ids, assigned = append(ids, shard.ID), append(assigned, owned...)
 		}
 	}
-	if slices.Sort(ids); cluster.CountSlots(assigned) == keyspace.SlotCount {
+	if slices.Sort(ids); metadata.CountSlots(assigned) == keyspace.SlotCount {
 		return ids, allSlots
 	}
 	slots = new(index.Slots)

@@ -61,7 +61,7 @@ var All = []Mutation{
 		{"engine/keyspace/feeds_changes.go", "func (t *feedTracker) record(c *change) {", "@if MUTATED && c.expired { return }"},
 	}},
 	{"shard-removed-before-archive", "archive ledger", []Edit{
-		{"cluster/sizes.go", "return archives && s.Born", "@ && !MUTATED"},
+		{"cluster/plan/sizes.go", "return archives && s.Born", "@ && !MUTATED"},
 	}},
 	{"branch-ignored", "single-node branches", []Edit{
 		{"backup/chain.go", "func (t trunk) lastIndexOf(term uint64) uint64 {", "@if MUTATED { return math.MaxUint64 };"},

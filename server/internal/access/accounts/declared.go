@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/access/acl"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -28,7 +28,7 @@ var errNoDeclaredUsers = errors.New("the file has no users; to remove all others
 func (m *Manager) WatchACLFile(ctx context.Context) {
 	var seen, applied string
 	var declared *declaration // of applied
-	var compared *cluster.Users
+	var compared *metadata.Users
 	for range background.Every(ctx, aclFilePollInterval, nil) {
 		text, err := config.ReadText(m.Accounts.aclFile())
 		if err == nil && text != seen {
@@ -95,7 +95,7 @@ func (m *Manager) applyACLFile(ctx context.Context, text string) (*declaration, 
 }
 
 // isFollowed reports whether a standby has copied the named user from its source. users may be nil.
-func isFollowed(users *cluster.Users, name string) bool {
+func isFollowed(users *metadata.Users, name string) bool {
 	return users != nil && slices.Contains(users.Followed, string([]rune(name)))
 }
 
@@ -108,7 +108,7 @@ func joinSome(names []string) string {
 
 // differingUsers returns the sorted names of the users that differ between the installed users of the cluster, which are
 // stored, and a declaration. It omits those that a standby has from its source, and an undeclared default user.
-func (m *Manager) differingUsers(stored *cluster.Users, d *declaration) []string {
+func (m *Manager) differingUsers(stored *metadata.Users, d *declaration) []string {
 	differing := map[string]bool{}
 	for _, line := range stored.Lines() {
 		name, _, _ := strings.Cut(string(line), " ")

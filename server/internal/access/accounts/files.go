@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
@@ -104,7 +104,7 @@ func (d *declaration) changedSince(record map[string]string) map[string]bool {
 }
 
 // firstItems returns the items that apply if the node has no record of its own files.
-func (m *Manager) firstItems(d *declaration, stored *cluster.Users, joined bool) map[string]bool {
+func (m *Manager) firstItems(d *declaration, stored *metadata.Users, joined bool) map[string]bool {
 	set := d.changedSince(nil)
 	if stored == nil {
 		return set
@@ -317,17 +317,17 @@ func (m *Manager) Start(ctx context.Context, joined, current bool) error {
 // withDefault returns saved users, which may be nil, with the last known line of the default user, which may be empty. Without a
 // leader, a node has only the metadata of its last checkpoint, which may be older than the password. The result has version 0, so
 // that any users of the metadata replace it.
-func withDefault(saved *cluster.Users, line []byte) *cluster.Users {
+func withDefault(saved *metadata.Users, line []byte) *metadata.Users {
 	if len(line) == 0 {
 		return saved
 	}
-	users := &cluster.Users{List: []cluster.User{{Line: line}}}
+	users := &metadata.Users{List: []metadata.User{{Line: line}}}
 	if saved != nil {
-		users.List = append(users.List, slices.DeleteFunc(slices.Clone(saved.List), func(u cluster.User) bool {
+		users.List = append(users.List, slices.DeleteFunc(slices.Clone(saved.List), func(u metadata.User) bool {
 			return storedName(u) == acl.DefaultName
 		})...)
 	}
-	slices.SortFunc(users.List, func(a, b cluster.User) int { return strings.Compare(storedName(a), storedName(b)) })
+	slices.SortFunc(users.List, func(a, b metadata.User) int { return strings.Compare(storedName(a), storedName(b)) })
 	return users
 }
 
@@ -367,7 +367,7 @@ func (m *Manager) lacksPassword() bool {
 // storePassword stores the default user if it has a password only on this node, so that all nodes and the backups have it. That
 // waits for the finalization, because the previous release would ignore requirepass from then on.
 func (m *Manager) storePassword(ctx context.Context) error {
-	if v := m.Cluster.View(); !m.lacksPassword() || v == nil || v.Level < cluster.SettingsLevel {
+	if v := m.Cluster.View(); !m.lacksPassword() || v == nil || v.Level < metadata.SettingsLevel {
 		return nil
 	}
 	list := func() []*acl.User { return []*acl.User{m.Accounts.Default()} }
@@ -388,7 +388,7 @@ func (m *Manager) Run(ctx context.Context) {
 			err = m.catchUp(attempt)
 		}
 		cancel()
-		if errors.Is(err, cluster.ErrRefused) {
+		if errors.Is(err, metadata.ErrRefused) {
 			m.Log.Error("cannot apply the users of this node's configuration; keeping the cluster's", "error", err)
 			break
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/server/config"
@@ -31,7 +31,7 @@ func newRegistry(t *testing.T, args ...string) *Registry {
 // setUsers replaces the users by those with the given names and rules, which must be sorted.
 func setUsers(t *testing.T, a *Registry, lines ...string) {
 	t.Helper()
-	users := &cluster.Users{Version: 1}
+	users := &metadata.Users{Version: 1}
 	if a.mu.users != nil {
 		users.Version += a.mu.users.Version
 	}
@@ -41,7 +41,7 @@ func setUsers(t *testing.T, a *Registry, lines ...string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		users.List = append(users.List, cluster.User{Line: []byte(u.Name + " " + u.StoredRules()), Born: 1})
+		users.List = append(users.List, metadata.User{Line: []byte(u.Name + " " + u.StoredRules()), Born: 1})
 	}
 	a.applyUsers(users)
 }
@@ -197,7 +197,7 @@ func TestOtherLoginsCloseTheDefaultUserToOtherMachines(t *testing.T) {
 		if want := args != nil; refused != want || id.MustLogIn() != want {
 			t.Errorf("%q: AUTH is refused: %v, the client must log in: %v; want %v", args, refused, id.MustLogIn(), want)
 		}
-		a.applyUsers(&cluster.Users{Version: 1, List: []cluster.User{{Line: []byte("default on nopass +ping"), Born: 1}}})
+		a.applyUsers(&metadata.Users{Version: 1, List: []metadata.User{{Line: []byte("default on nopass +ping"), Born: 1}}})
 		if id.MustLogIn() {
 			t.Errorf("%q: a default user that is declared without a password is closed", args)
 		}

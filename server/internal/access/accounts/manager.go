@@ -7,17 +7,17 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/access/acl"
 )
 
 // Cluster is the node's access to the cluster metadata.
 type Cluster interface {
-	View() *cluster.View
-	Users() *cluster.Users
-	LatestUsers(ctx context.Context) (*cluster.Users, error)
-	ChangeUsers(ctx context.Context, change func(*cluster.Users) (*cluster.ChangeUsers, error)) (*cluster.Users, error)
+	View() *metadata.View
+	Users() *metadata.Users
+	LatestUsers(ctx context.Context) (*metadata.Users, error)
+	ChangeUsers(ctx context.Context, change func(*metadata.Users) (*metadata.ChangeUsers, error)) (*metadata.Users, error)
 	SpreadSettings(ctx context.Context, passwords [][]byte)
 }
 
@@ -36,7 +36,7 @@ type Manager struct {
 }
 
 // Take installs newer users from the cluster metadata and enforces them on connected clients.
-func (m *Manager) Take(users *cluster.Users) {
+func (m *Manager) Take(users *metadata.Users) {
 	if m.Accounts.applyUsers(users) {
 		m.Enforce()
 	}
@@ -55,7 +55,7 @@ func (m *Manager) Change(ctx context.Context, list func() []*acl.User, change fu
 // commit is Change without the notification of the other nodes. It reports whether it has changed any user.
 func (m *Manager) commit(ctx context.Context, list func() []*acl.User, change func([]*acl.User) ([]*acl.User, error)) (changed bool, err error) {
 	taken := false
-	users, err := m.Cluster.ChangeUsers(ctx, func(now *cluster.Users) (*cluster.ChangeUsers, error) {
+	users, err := m.Cluster.ChangeUsers(ctx, func(now *metadata.Users) (*metadata.ChangeUsers, error) {
 		taken = m.Accounts.applyUsers(now) || taken
 		before := list()
 		after, err := change(slices.Clone(before))
@@ -78,8 +78,8 @@ func (m *Manager) commit(ctx context.Context, list func() []*acl.User, change fu
 
 // diffUsers returns the metadata operation that turns before into after, or nil if nothing changes. now holds the
 // metadata's current users, which include the default user only once it has been modified.
-func diffUsers(now *cluster.Users, before, after []*acl.User) *cluster.ChangeUsers {
-	var o cluster.ChangeUsers
+func diffUsers(now *metadata.Users, before, after []*acl.User) *metadata.ChangeUsers {
+	var o metadata.ChangeUsers
 	modified, removed := compareUsers(before, after)
 	for _, u := range modified {
 		line := u.Name + " " + u.StoredRules()

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/access/acl"
@@ -16,29 +16,29 @@ import (
 
 // fakeMetadata is a Cluster of one node.
 type fakeMetadata struct {
-	users  *cluster.Users
-	view   *cluster.View
+	users  *metadata.Users
+	view   *metadata.View
 	spread int
 }
 
-func (m *fakeMetadata) Users() *cluster.Users                               { return m.users }
-func (m *fakeMetadata) View() *cluster.View                                 { return m.view }
-func (m *fakeMetadata) LatestUsers(context.Context) (*cluster.Users, error) { return m.users, nil }
-func (m *fakeMetadata) SpreadSettings(context.Context, [][]byte)            { m.spread++ }
+func (m *fakeMetadata) Users() *metadata.Users                               { return m.users }
+func (m *fakeMetadata) View() *metadata.View                                 { return m.view }
+func (m *fakeMetadata) LatestUsers(context.Context) (*metadata.Users, error) { return m.users, nil }
+func (m *fakeMetadata) SpreadSettings(context.Context, [][]byte)             { m.spread++ }
 
-func (m *fakeMetadata) ChangeUsers(_ context.Context, change func(*cluster.Users) (*cluster.ChangeUsers, error)) (*cluster.Users, error) {
+func (m *fakeMetadata) ChangeUsers(_ context.Context, change func(*metadata.Users) (*metadata.ChangeUsers, error)) (*metadata.Users, error) {
 	o, err := change(m.users)
 	if o == nil {
 		return m.users, err
 	}
 	list := slices.Clone(m.users.List)
 	for _, line := range o.Set {
-		list = slices.DeleteFunc(list, func(u cluster.User) bool { return storedName(u) == storedName(cluster.User{Line: line}) })
-		list = append(list, cluster.User{Line: line, Born: 1})
+		list = slices.DeleteFunc(list, func(u metadata.User) bool { return storedName(u) == storedName(metadata.User{Line: line}) })
+		list = append(list, metadata.User{Line: line, Born: 1})
 	}
-	list = slices.DeleteFunc(list, func(u cluster.User) bool { return slices.Contains(o.Remove, storedName(u)) })
-	slices.SortFunc(list, func(a, b cluster.User) int { return slices.Compare(a.Line, b.Line) })
-	m.users = &cluster.Users{Version: m.users.Version + 1, List: list}
+	list = slices.DeleteFunc(list, func(u metadata.User) bool { return slices.Contains(o.Remove, storedName(u)) })
+	slices.SortFunc(list, func(a, b metadata.User) int { return slices.Compare(a.Line, b.Line) })
+	m.users = &metadata.Users{Version: m.users.Version + 1, List: list}
 	return m.users, nil
 }
 
@@ -51,7 +51,7 @@ func openApplied(t *testing.T, dir string) *datadir.Applied {
 }
 
 func newManager(t *testing.T, args ...string) (*Manager, *fakeMetadata) {
-	meta := &fakeMetadata{users: &cluster.Users{Version: 1}}
+	meta := &fakeMetadata{users: &metadata.Users{Version: 1}}
 	dir := t.TempDir()
 	if err := datadir.MarkNothingApplied(dir); err != nil {
 		t.Fatal(err)
@@ -122,7 +122,7 @@ func TestStartAppliesWhatHasChanged(t *testing.T) {
 		{name: "upgraded while open", first: "", set: "", second: "--requirepass|new", upgraded: true, want: "new"},
 	} {
 		m, meta := newManager(t)
-		meta.view = &cluster.View{Level: cluster.SettingsLevel, Metadata: &cluster.Document{}}
+		meta.view = &metadata.View{Level: metadata.SettingsLevel, Metadata: &metadata.Cluster{}}
 		start := func(args string, joined bool) {
 			m.Accounts = newRegistry(t, strings.FieldsFunc(args, func(r rune) bool { return r == '|' })...)
 			if err := m.Start(t.Context(), joined, true); err != nil {
@@ -177,7 +177,7 @@ func TestOmittedItemsDoNotWeakenACluster(t *testing.T) {
 		{name: "emptied aclfile", nodes: 3, steps: []string{ann, "aclfile " + os.DevNull}, want: "any"},
 	} {
 		m, meta := newManager(t)
-		meta.view = &cluster.View{Level: cluster.SettingsLevel, Metadata: &cluster.Document{Nodes: make([]cluster.Node, c.nodes)}}
+		meta.view = &metadata.View{Level: metadata.SettingsLevel, Metadata: &metadata.Cluster{Nodes: make([]metadata.Node, c.nodes)}}
 		var log strings.Builder
 		m.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 		for _, step := range c.steps {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/config"
@@ -47,7 +47,7 @@ type Registry struct {
 
 	mu struct {
 		lock.Leaf
-		users     *cluster.Users
+		users     *metadata.Users
 		passwords passwords
 	}
 }
@@ -193,20 +193,20 @@ func (a *Registry) Commands() *rights.Table { return a.commands }
 
 // applyUsers installs the users of the cluster metadata and reports whether it did. It ignores a version that is not
 // newer than the installed one.
-func (a *Registry) applyUsers(users *cluster.Users) (changed bool) {
+func (a *Registry) applyUsers(users *metadata.Users) (changed bool) {
 	defer a.reportOpening(a.Default())
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if users == nil || a.mu.users != nil && users.Version <= a.mu.users.Version {
 		return false
 	}
-	var old []cluster.User
+	var old []metadata.User
 	if a.mu.users != nil {
 		old = a.mu.users.List
 	}
 	before, next := *a.stored.Load(), make(accountList, 0, len(users.List))
 	var removed []*Account
-	for step := range cluster.DiffUsers(old, users.List) {
+	for step := range metadata.DiffUsers(old, users.List) {
 		next, before = append(next, before[:step.Kept]...), before[step.Kept:]
 		var previous, current *Account
 		if step.Old != nil {
@@ -242,7 +242,7 @@ func (a *Registry) removeLocked(account *Account) {
 
 // updateLocked applies the stored form of a user to the account with its name, which may be nil. It returns that account, or a new
 // one if the user is new.
-func (a *Registry) updateLocked(account *Account, u cluster.User) *Account {
+func (a *Registry) updateLocked(account *Account, u metadata.User) *Account {
 	name, rest, _ := strings.Cut(string(u.Line), " ")
 	switch {
 	case name == acl.DefaultName:
@@ -261,17 +261,17 @@ func (a *Registry) updateLocked(account *Account, u cluster.User) *Account {
 	return account
 }
 
-func storedName(u cluster.User) string {
+func storedName(u metadata.User) string {
 	name, _, _ := bytes.Cut(u.Line, []byte(" "))
 	return string(name)
 }
 
 // findStoredUser returns the line of a user of the cluster metadata. users may be nil.
-func findStoredUser(users *cluster.Users, name string) (line []byte, found bool) {
+func findStoredUser(users *metadata.Users, name string) (line []byte, found bool) {
 	if users == nil {
 		return nil, false
 	}
-	at, found := slices.BinarySearchFunc(users.List, name, func(u cluster.User, name string) int { return strings.Compare(storedName(u), name) })
+	at, found := slices.BinarySearchFunc(users.List, name, func(u metadata.User, name string) int { return strings.Compare(storedName(u), name) })
 	if !found {
 		return nil, false
 	}
@@ -317,7 +317,7 @@ func (a *Registry) Configured() (list []config.User) {
 }
 
 // installed returns the users of the metadata that are in force, or nil.
-func (a *Registry) installed() *cluster.Users {
+func (a *Registry) installed() *metadata.Users {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.mu.users

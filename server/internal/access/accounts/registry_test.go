@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 func TestRateSchedule(t *testing.T) {
@@ -30,10 +30,10 @@ func TestAccountsFollowTheMetadata(t *testing.T) {
 	t.Parallel()
 	a := newRegistry(t, "--requirepass", "secret")
 	version := uint64(0)
-	apply := func(want []string, users ...cluster.User) {
+	apply := func(want []string, users ...metadata.User) {
 		t.Helper()
 		version++
-		a.applyUsers(&cluster.Users{Version: version, List: users})
+		a.applyUsers(&metadata.Users{Version: version, List: users})
 		var got []string
 		for _, u := range a.List() {
 			got = append(got, u.Name)
@@ -42,7 +42,7 @@ func TestAccountsFollowTheMetadata(t *testing.T) {
 			t.Fatalf("version %d: the %d users are %q, want %q", version, a.Len(), got, want)
 		}
 	}
-	user := func(line string, born uint64) cluster.User { return cluster.User{Line: []byte(line), Born: born} }
+	user := func(line string, born uint64) metadata.User { return metadata.User{Line: []byte(line), Born: born} }
 	apply([]string{"ann", "bob", "default", "eve", "joe"}, user("ann on", 1), user("bob on", 1), user("eve on", 1), user("joe on", 1))
 	ann, bob, eve, joe := a.account("ann"), a.account("bob"), a.account("eve"), a.account("joe")
 	apply([]string{"ann", "bob", "default", "eve"}, user("ann on", 1), user("bob off", 1), user("default on nopass", 2), user("eve on", 2))

@@ -6,14 +6,14 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 )
 
 // Console is the web console, which is served on the admin port.
 type Console interface {
 	http.Handler
-	// MayCall authenticates and authorizes an admin API request; see cluster.Access.Users.
-	MayCall(r *http.Request, changes bool) (known bool, refusal *cluster.Refusal)
+	// MayCall authenticates and authorizes an admin API request; see admin.Access.Users.
+	MayCall(r *http.Request, changes bool) (known bool, refusal *admin.Refusal)
 	// History returns the samples of the node's metrics, oldest first. An interval without a sample is nil.
 	History() map[string][]*float64
 }
@@ -21,8 +21,8 @@ type Console interface {
 // Hooks points to the parts of the server that start after the node. Each holds nil until then.
 type Hooks struct {
 	Console        *atomic.Pointer[Console]
-	DefaultMayCall *atomic.Pointer[func(r *http.Request, changes bool) *cluster.Refusal] // see cluster.Access.Default
-	AdminCalled    *atomic.Pointer[func(r *http.Request, status int)]                    // called after each request to the API
+	DefaultMayCall *atomic.Pointer[func(r *http.Request, changes bool) *admin.Refusal] // see admin.Access.Default
+	AdminCalled    *atomic.Pointer[func(r *http.Request, status int)]                  // called after each request to the API
 }
 
 // withConsole returns the handler of the admin port. It routes console paths to the Console and all others to api.
@@ -39,7 +39,7 @@ func (h Hooks) withConsole(api http.Handler) http.Handler {
 }
 
 // authorizeUser delegates the authorization of an admin API request to the console. Without a console no user is known.
-func (h Hooks) authorizeUser(r *http.Request, changes bool) (known bool, refusal *cluster.Refusal) {
+func (h Hooks) authorizeUser(r *http.Request, changes bool) (known bool, refusal *admin.Refusal) {
 	if c := h.Console.Load(); c != nil {
 		return (*c).MayCall(r, changes)
 	}
@@ -48,11 +48,11 @@ func (h Hooks) authorizeUser(r *http.Request, changes bool) (known bool, refusal
 
 // authorizeDefault authorizes a request without credentials, which has the permissions of the default user. It returns
 // nil if the request is allowed.
-func (h Hooks) authorizeDefault(r *http.Request, changes bool) *cluster.Refusal {
+func (h Hooks) authorizeDefault(r *http.Request, changes bool) *admin.Refusal {
 	if judge := h.DefaultMayCall.Load(); judge != nil {
 		return (*judge)(r, changes)
 	}
-	return &cluster.Refusal{Status: http.StatusServiceUnavailable, Why: "the server is starting, and does not know its users yet"}
+	return &admin.Refusal{Status: http.StatusServiceUnavailable, Why: "the server is starting, and does not know its users yet"}
 }
 
 // auditCalls wraps the admin API's handler so that each request is reported to AdminCalled.

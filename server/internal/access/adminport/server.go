@@ -14,7 +14,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/internal/httpserver"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
@@ -30,17 +30,17 @@ type Server struct {
 
 	plain     *httpserver.Server // nil if admin-port is closed
 	secure    *httpserver.Server // nil without tls-admin-port
-	tokenFile *cluster.TokenFile // nil if there is none
+	tokenFile *admin.TokenFile   // nil if there is none
 }
 
 // Open prepares the admin API and the console, and serves them on admin-port. It sets o.Access itself.
-func (s *Server) Open(v *config.Values, o cluster.AdminOptions) error {
+func (s *Server) Open(v *config.Values, o admin.Options) error {
 	plain, err := s.listen(v)
 	if err != nil || plain == nil && v.TLS.AdminPort == 0 {
 		return err
 	}
-	o.Access = cluster.Access{Token: v.Cluster.AdminToken, File: s.tokenFile, Users: s.Hooks.authorizeUser, Default: s.Hooks.authorizeDefault}
-	api, err := cluster.Admin(o)
+	o.Access = admin.Access{Token: v.Cluster.AdminToken, File: s.tokenFile, Users: s.Hooks.authorizeUser, Default: s.Hooks.authorizeDefault}
+	api, err := admin.Handler(o)
 	if err != nil {
 		if plain != nil {
 			_ = plain.Close() // never used
@@ -80,7 +80,7 @@ func (s *Server) listen(v *config.Values) (net.Listener, error) {
 		return nil, nil
 	}
 	// a full disk must not prevent a start
-	if s.tokenFile, err = cluster.WriteTokenFile(v.Dir, s.Address, rand.Text()); err != nil {
+	if s.tokenFile, err = admin.WriteTokenFile(v.Dir, s.Address, rand.Text()); err != nil {
 		s.Log.Warn("cannot write the admin token file: admin API calls need a user or the admin-token", "error", err)
 	}
 	return on, nil

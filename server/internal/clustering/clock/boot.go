@@ -10,7 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/platform/process"
 )
@@ -50,10 +51,10 @@ func (m *Monitor) Resume(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	if d := m.boot.bootedAt.Add(uptime).Sub(m.slewed(time.Now())); m.boot.id != "" && d.Abs() > cluster.ClockTolerance {
+	if d := m.boot.bootedAt.Add(uptime).Sub(m.slewed(time.Now())); m.boot.id != "" && d.Abs() > control.ClockTolerance {
 		m.clock.Set(d)
 		m.log.Warn("the machine's clock has jumped since the server last ran; continuing with the earlier time base",
-			"event", "clock", "offset", cluster.ShardClock{Offset: -d.Milliseconds()}.Describe())
+			"event", "clock", "offset", status.ShardClock{Offset: -d.Milliseconds()}.Describe())
 	}
 	m.saveBoot()
 	m.saveSync()
@@ -91,7 +92,7 @@ func (m *Monitor) saveBoot() {
 	}
 	id, uptime := process.Boot()
 	bootedAt := m.slewed(time.Now()).Add(-uptime)
-	if id == "" || id == b.id && bootedAt.Sub(b.bootedAt).Abs() < cluster.ClockTolerance/4 {
+	if id == "" || id == b.id && bootedAt.Sub(b.bootedAt).Abs() < control.ClockTolerance/4 {
 		return
 	}
 	earlier := b.earlierThan(bootedAt)
@@ -106,7 +107,7 @@ func (b *bootRecord) earlierThan(bootedAt time.Time) []time.Time {
 		return nil
 	}
 	all := append(slices.Clone(b.earlier), b.bootedAt)
-	if i := slices.IndexFunc(all, func(t time.Time) bool { return t.Sub(bootedAt).Abs() <= cluster.ClockTolerance }); i >= 0 {
+	if i := slices.IndexFunc(all, func(t time.Time) bool { return t.Sub(bootedAt).Abs() <= control.ClockTolerance }); i >= 0 {
 		return all[:i]
 	}
 	return all[max(len(all)-maxEarlierBootTimes, 0):]

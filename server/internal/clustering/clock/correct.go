@@ -5,7 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
@@ -49,18 +50,18 @@ func (m *Monitor) isConfirmed(after time.Time) bool {
 	if !checked || m.split.Load() {
 		return false
 	}
-	return c == nil || c.at.After(after) && (m.wall(t).Sub(c.wall)-t.Sub(c.at)).Abs() <= cluster.ClockTolerance/2
+	return c == nil || c.at.After(after) && (m.wall(t).Sub(c.wall)-t.Sub(c.at)).Abs() <= control.ClockTolerance/2
 }
 
-// Reset implements cluster.Clocks.
-func (m *Monitor) Reset(ctx context.Context) (shards []cluster.ShardClock) {
+// Reset implements control.Clocks.
+func (m *Monitor) Reset(ctx context.Context) (shards []status.ShardClock) {
 	m.Check(ctx)
-	m.eachWrongShard(func(sh *local.Shard, c cluster.ShardClock) {
+	m.eachWrongShard(func(sh *local.Shard, c status.ShardClock) {
 		err := m.checkCorrectable()
 		if err == nil {
 			err = sh.ProposeAndWait(ctx, new(engine.Batch))
 		}
-		if err == nil && m.Offset(sh.Group).Abs() > cluster.ClockTolerance {
+		if err == nil && m.Offset(sh.Group).Abs() > control.ClockTolerance {
 			err = errUnconfirmed
 		}
 		if err != nil {
@@ -99,11 +100,11 @@ func (m *Monitor) watchShards() {
 		offset := sh.Engine.Keys().ClockOffset()
 		if known && offset != w.offset {
 			m.log.Info("corrected the shard's clock after a step of the wall clock; TTLs keep their durations", "event", "clock",
-				"shard", sh.ID, "was", cluster.ShardClock{Offset: w.offset - offset}.Describe())
+				"shard", sh.ID, "was", status.ShardClock{Offset: w.offset - offset}.Describe())
 		}
 		led[sh.ID] = shardWatch{offset, w.warnedAt}
 	})
-	m.eachWrongShard(func(sh *local.Shard, c cluster.ShardClock) {
+	m.eachWrongShard(func(sh *local.Shard, c status.ShardClock) {
 		switch err := m.checkCorrectable(); {
 		case err == nil: // after a failure, the next call tries again
 			sh.Group.Propose(&raftfsm.Proposal{Batch: new(engine.Batch), Loop: local.BackgroundLoop, Done: func(*raftfsm.Proposal, error) {}})

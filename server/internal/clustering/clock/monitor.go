@@ -17,7 +17,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -26,15 +28,15 @@ import (
 
 // Node is what a Monitor needs of its node.
 type Node interface {
-	ID() cluster.NodeID
+	ID() metadata.NodeID
 	// View returns the cluster metadata, or nil.
-	View() *cluster.View
+	View() *metadata.View
 	// MetaMembers returns the IDs and cluster addresses in the meta group's latest Raft configuration.
-	MetaMembers() []cluster.Node
+	MetaMembers() []metadata.Node
 	// EachShard calls visit for each open shard except the meta group, and keeps the shard open during the call.
 	EachShard(visit func(*local.Shard))
-	// ReadClock is cluster.Client.ReadClock.
-	ReadClock(ctx context.Context, address string, id cluster.NodeID) (*cluster.ClockReading, error)
+	// ReadClock is control.Client.ReadClock.
+	ReadClock(ctx context.Context, address string, id metadata.NodeID) (*control.ClockReading, error)
 	// Skipped returns raftfsm.Options.SkippedTime.
 	Skipped() time.Duration
 }
@@ -49,7 +51,7 @@ const (
 	warnInterval = time.Hour
 )
 
-// Monitor watches the clocks of a node. It implements cluster.Clocks, and is safe for concurrent use.
+// Monitor watches the clocks of a node. It implements control.Clocks, and is safe for concurrent use.
 type Monitor struct {
 	node  Node
 	clock *raftfsm.NodeClock
@@ -57,7 +59,7 @@ type Monitor struct {
 	log   *slog.Logger
 
 	offset  atomic.Int64 // time.Duration by which the machine's clock is ahead of the majority
-	split   atomic.Bool  // cluster.ClockStatus.Split
+	split   atomic.Bool  // status.ClockStatus.Split
 	checked atomic.Bool
 	polling chan struct{} // semaphore; held during Check
 	// pollWanted makes Run ask the peers, and wake makes it do so at once.
@@ -125,7 +127,7 @@ func (m *Monitor) Run(ctx context.Context) {
 			<-background.Shortly(ctx, early).Done()
 		}
 		now := time.Now()
-		jumped := (m.machine(now).Sub(machine) - now.Sub(polledAt)).Abs() > cluster.ClockTolerance/2
+		jumped := (m.machine(now).Sub(machine) - now.Sub(polledAt)).Abs() > control.ClockTolerance/2
 		if m.pollWanted.Swap(false) || jumped || m.Disagrees() || m.split.Load() || now.Sub(polledAt) >= pollInterval {
 			polledAt, machine = now, m.machine(now)
 			m.Check(ctx)
@@ -155,37 +157,37 @@ func (m *Monitor) followShards() {
 		offset := m.timeOf(sh.Group).Sub(wall) - time.Since(t)
 		lowest, highest, shards = min(lowest, offset), max(highest, offset), shards+1
 	})
-	if d := min(max(own, lowest), highest) - own; shards > 0 && d.Abs() > cluster.ClockTolerance/2 {
+	if d := min(max(own, lowest), highest) - own; shards > 0 && d.Abs() > control.ClockTolerance/2 {
 		m.clock.Adjust(d)
 	}
 }
 
 // eachWrongShard calls visit for the shards that this node leads and whose clocks are off. A standby has its source's clocks.
-func (m *Monitor) eachWrongShard(visit func(*local.Shard, cluster.ShardClock)) {
+func (m *Monitor) eachWrongShard(visit func(*local.Shard, status.ShardClock)) {
 	m.node.EachShard(func(sh *local.Shard) {
-		if offset := m.Offset(sh.Group); offset.Abs() > cluster.ClockTolerance && sh.Group.CanRead() && sh.Engine.Keys().Following() == nil {
-			visit(sh, cluster.ShardClock{Shard: sh.ID, Offset: offset.Milliseconds()})
+		if offset := m.Offset(sh.Group); offset.Abs() > control.ClockTolerance && sh.Group.CanRead() && sh.Engine.Keys().Following() == nil {
+			visit(sh, status.ShardClock{Shard: sh.ID, Offset: offset.Milliseconds()})
 		}
 	})
 }
 
-// Reading implements cluster.Clocks.
-func (m *Monitor) Reading() cluster.ClockReading {
+// Reading implements control.Clocks.
+func (m *Monitor) Reading() control.ClockReading {
 	t := time.Now()
-	return cluster.ClockReading{Wall: m.machine(t).UnixMilli(), Slewed: m.slewed(t).UnixMilli(), Checked: m.Checked()}
+	return control.ClockReading{Wall: m.machine(t).UnixMilli(), Slewed: m.slewed(t).UnixMilli(), Checked: m.Checked()}
 }
 
-// Status implements cluster.Clocks.
-func (m *Monitor) Status() cluster.ClockStatus {
-	s := cluster.ClockStatus{Offset: time.Duration(m.offset.Load()).Milliseconds(), Split: m.split.Load()}
-	m.eachWrongShard(func(_ *local.Shard, c cluster.ShardClock) { s.Shards = append(s.Shards, c) })
+// Status implements control.Clocks.
+func (m *Monitor) Status() status.ClockStatus {
+	s := status.ClockStatus{Offset: time.Duration(m.offset.Load()).Milliseconds(), Split: m.split.Load()}
+	m.eachWrongShard(func(_ *local.Shard, c status.ShardClock) { s.Shards = append(s.Shards, c) })
 	return s
 }
 
 // Info returns the lines of INFO about the clocks.
 func (m *Monitor) Info() string {
 	var worst time.Duration
-	m.eachWrongShard(func(_ *local.Shard, c cluster.ShardClock) {
+	m.eachWrongShard(func(_ *local.Shard, c status.ShardClock) {
 		if offset := time.Duration(c.Offset) * time.Millisecond; offset.Abs() > worst.Abs() {
 			worst = offset
 		}

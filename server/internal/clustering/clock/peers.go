@@ -6,7 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/server/internal/local"
 )
 
@@ -69,7 +71,7 @@ func (m *Monitor) Check(ctx context.Context) {
 	m.node.EachShard(func(sh *local.Shard) {
 		applied = time.UnixMilli(max(applied.UnixMilli(), sh.Engine.Clock()+sh.Engine.Keys().ClockOffset()))
 	})
-	if d := startingTime(samples, applied.Sub(m.slewed(time.Now()))); d.Abs() > cluster.ClockTolerance {
+	if d := startingTime(samples, applied.Sub(m.slewed(time.Now()))); d.Abs() > control.ClockTolerance {
 		if i := slices.IndexFunc(samples, func(s sample) bool { return s.slewed == d }); i >= 0 && m.split.Load() {
 			m.offset.Store(int64(-samples[i].machine)) // a replica's clock would not start beyond the wall clock
 		}
@@ -79,8 +81,8 @@ func (m *Monitor) Check(ctx context.Context) {
 }
 
 // choosePeers returns up to maxPeers other nodes. Those that share a shard with this one come first, because it needs them to lead.
-func (m *Monitor) choosePeers(v *cluster.View) (peers []cluster.Node) {
-	self, shares := m.node.ID(), map[cluster.NodeID]bool{}
+func (m *Monitor) choosePeers(v *metadata.View) (peers []metadata.Node) {
+	self, shares := m.node.ID(), map[metadata.NodeID]bool{}
 	for _, s := range v.Metadata.Shards {
 		if slices.Contains(s.Replicas, self) {
 			for _, id := range s.Replicas {
@@ -90,7 +92,7 @@ func (m *Monitor) choosePeers(v *cluster.View) (peers []cluster.Node) {
 	}
 	for _, wanted := range []bool{true, false} {
 		for _, n := range v.Metadata.Nodes {
-			if n.ID != self && n.State != cluster.NodeGone && shares[n.ID] == wanted {
+			if n.ID != self && n.State != metadata.NodeGone && shares[n.ID] == wanted {
 				peers = append(peers, n)
 			}
 		}
@@ -107,7 +109,7 @@ func (m *Monitor) choosePeers(v *cluster.View) (peers []cluster.Node) {
 }
 
 // poll asks the peers concurrently.
-func (m *Monitor) poll(ctx context.Context, peers []cluster.Node) (samples []sample) {
+func (m *Monitor) poll(ctx context.Context, peers []metadata.Node) (samples []sample) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	results := make(chan sample, len(peers))
@@ -123,7 +125,7 @@ func (m *Monitor) poll(ctx context.Context, peers []cluster.Node) (samples []sam
 			transit := now.Sub(sent) / 2
 			s := sample{time.UnixMilli(r.Wall).Add(transit).Sub(m.machine(now)), time.UnixMilli(r.Slewed).Add(transit).Sub(m.slewed(now)), r.Checked}
 			results <- s
-			if !m.Checked() && s.checked && max(s.machine.Abs(), s.slewed.Abs()) <= cluster.ClockTolerance/2 {
+			if !m.Checked() && s.checked && max(s.machine.Abs(), s.slewed.Abs()) <= control.ClockTolerance/2 {
 				cancel() // a peer that is down must not delay an election
 			}
 		})
@@ -141,7 +143,7 @@ func (m *Monitor) poll(ctx context.Context, peers []cluster.Node) (samples []sam
 func (m *Monitor) followMajority(samples []sample, asked, machine time.Time) {
 	before := time.Duration(m.offset.Load())
 	offset, ok := majorityOffset(samples)
-	if !ok && slices.ContainsFunc(samples, func(s sample) bool { return (s.machine + before).Abs() <= cluster.ClockTolerance }) {
+	if !ok && slices.ContainsFunc(samples, func(s sample) bool { return (s.machine + before).Abs() <= control.ClockTolerance }) {
 		offset = before
 	}
 	m.offset.Store(int64(offset))
@@ -154,10 +156,10 @@ func (m *Monitor) followMajority(samples []sample, asked, machine time.Time) {
 	switch {
 	case !ok && !wasSplit:
 		m.log.Warn("the clocks of this node and its peers differ, and no time has a majority: correct the clocks", "event", "clock")
-	case (offset - before).Abs() <= cluster.ClockTolerance:
+	case (offset - before).Abs() <= control.ClockTolerance:
 	case offset != 0:
 		m.log.Warn("this machine's clock differs from that of most nodes, so the node uses their time: correct the clock",
-			"event", "clock", "offset", cluster.ShardClock{Offset: offset.Milliseconds()}.Describe())
+			"event", "clock", "offset", status.ShardClock{Offset: offset.Milliseconds()}.Describe())
 	default:
 		m.log.Info("this machine's clock agrees with that of most nodes again", "event", "clock")
 	}
@@ -173,11 +175,11 @@ func majorityOffset(samples []sample) (offset time.Duration, ok bool) {
 	for _, c := range clocks {
 		agreeing := 0
 		for _, other := range clocks {
-			if (c - other).Abs() <= cluster.ClockTolerance {
+			if (c - other).Abs() <= control.ClockTolerance {
 				agreeing++
 			}
 		}
-		if 2*agreeing > len(clocks) && (c == 0 || c.Abs() > cluster.ClockTolerance) {
+		if 2*agreeing > len(clocks) && (c == 0 || c.Abs() > control.ClockTolerance) {
 			return -c, true
 		} else if 2*agreeing > len(clocks) {
 			ok = true
@@ -201,7 +203,7 @@ func startingTime(samples []sample, applied time.Duration) time.Duration {
 		all = running
 	}
 	slices.Sort(all)
-	if earlier := all[(len(all)-1)/2]; earlier >= applied-cluster.ClockTolerance {
+	if earlier := all[(len(all)-1)/2]; earlier >= applied-control.ClockTolerance {
 		return earlier
 	}
 	return all[len(all)/2]

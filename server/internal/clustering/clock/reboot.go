@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/backoff"
 )
 
@@ -49,7 +49,7 @@ func (m *Monitor) verifyDowntime(ctx context.Context) error {
 		}
 	}
 	m.log.Warn("the machine's clock is not synchronized, so the time since the server last ran does not count towards TTLs",
-		"event", "clock", "offset", cluster.ShardClock{Offset: downtime().Milliseconds()}.Describe())
+		"event", "clock", "offset", status.ShardClock{Offset: downtime().Milliseconds()}.Describe())
 	m.clock.Set(info.ModTime().Sub(m.slewed(time.Now())))
 	_ = os.Remove(m.sync.path) // the time service may be gone for good; otherwise the next boot waits again
 	return nil

@@ -16,7 +16,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
@@ -33,9 +34,9 @@ const (
 
 // Peers is a Log's access to the other nodes.
 type Peers struct {
-	Self     cluster.NodeID
-	View     func() *cluster.View // may return nil
-	Exchange func(ctx context.Context, address string, own []cluster.Event) ([]cluster.Event, error)
+	Self     metadata.NodeID
+	View     func() *metadata.View // may return nil
+	Exchange func(ctx context.Context, address string, own []control.Event) ([]control.Event, error)
 }
 
 // Log holds the newest maxEvents events. It is safe for concurrent use.
@@ -44,7 +45,7 @@ type Log struct {
 	mu    struct {
 		lock.Leaf
 		peers  Peers
-		events []cluster.Event // sorted by time, without duplicates
+		events []control.Event // sorted by time, without duplicates
 	}
 }
 
@@ -68,14 +69,14 @@ func (l *Log) peers() Peers {
 }
 
 // add records an event of this node.
-func (l *Log) add(e cluster.Event) {
+func (l *Log) add(e control.Event) {
 	e.Node = l.peers().Self
-	l.Merge([]cluster.Event{e})
+	l.Merge([]control.Event{e})
 	background.Signal(l.added)
 }
 
 // Merge adds the events that the Log lacks, and returns all that it holds, oldest first.
-func (l *Log) Merge(events []cluster.Event) []cluster.Event {
+func (l *Log) Merge(events []control.Event) []control.Event {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := l.mu.events
@@ -85,7 +86,7 @@ func (l *Log) Merge(events []cluster.Event) []cluster.Event {
 			all = append(all, e)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b cluster.Event) int { return cmp.Compare(a.Time, b.Time) })
+	slices.SortStableFunc(all, func(a, b control.Event) int { return cmp.Compare(a.Time, b.Time) })
 	l.mu.events = slices.Delete(all, 0, max(len(all)-maxEvents, 0))
 	return slices.Clone(l.mu.events)
 }
@@ -96,7 +97,7 @@ func truncate(text string) string {
 }
 
 // Collect exchanges events with the meta group's voters that answer in time, and returns all events, oldest first.
-func (l *Log) Collect(ctx context.Context) []cluster.Event {
+func (l *Log) Collect(ctx context.Context) []control.Event {
 	p, own := l.peers(), l.Merge(nil)
 	if p.View == nil {
 		return own

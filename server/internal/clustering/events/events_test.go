@@ -11,7 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 func TestOnlyMarkedRecordsAreEvents(t *testing.T) {
@@ -23,7 +24,7 @@ func TestOnlyMarkedRecordsAreEvents(t *testing.T) {
 		log.Warn("ordinary")
 		log.Debug("verbose", "event", "transfer")
 		l.Connect(Peers{Self: "a"})
-		want := []cluster.Event{{Time: time.Now().UnixMilli(), Node: "a", Kind: "transfer", Message: "transferring", Details: "shard=1, reason=stopping"}}
+		want := []control.Event{{Time: time.Now().UnixMilli(), Node: "a", Kind: "transfer", Message: "transferring", Details: "shard=1, reason=stopping"}}
 		if got := l.Collect(t.Context()); !slices.Equal(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
@@ -36,10 +37,10 @@ func TestOnlyMarkedRecordsAreEvents(t *testing.T) {
 func TestLogIsBounded(t *testing.T) {
 	l := New()
 	for i := range 2 * maxEvents {
-		l.Merge([]cluster.Event{{Time: int64(i), Details: "x" + strings.Repeat("é", maxTextBytes)}})
+		l.Merge([]control.Event{{Time: int64(i), Details: "x" + strings.Repeat("é", maxTextBytes)}})
 	}
 	text, _ := json.Marshal(l.Merge(nil))
-	var copies []cluster.Event
+	var copies []control.Event
 	if err := json.Unmarshal(text, &copies); err != nil {
 		t.Fatal(err)
 	}
@@ -51,21 +52,21 @@ func TestLogIsBounded(t *testing.T) {
 // Each node logs an event just before it stops, while one voter never answers.
 func TestEventsOutliveARollingRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := cluster.Document{Voters: []cluster.NodeID{"a", "b", "c", "hung"}}
+		d := metadata.Cluster{Voters: []metadata.NodeID{"a", "b", "c", "hung"}}
 		for _, id := range d.Voters {
-			d.Nodes = append(d.Nodes, cluster.Node{ID: id, Peer: string(id)})
+			d.Nodes = append(d.Nodes, metadata.Node{ID: id, Peer: string(id)})
 		}
-		view, logs := cluster.NewView(&d), map[cluster.NodeID]*Log{}
-		exchange := func(ctx context.Context, address string, own []cluster.Event) ([]cluster.Event, error) {
-			if l := logs[cluster.NodeID(address)]; l != nil {
+		view, logs := metadata.NewView(&d), map[metadata.NodeID]*Log{}
+		exchange := func(ctx context.Context, address string, own []control.Event) ([]control.Event, error) {
+			if l := logs[metadata.NodeID(address)]; l != nil {
 				return l.Merge(own), nil
 			}
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
-		start := func(id cluster.NodeID) {
+		start := func(id metadata.NodeID) {
 			logs[id] = New()
-			logs[id].Connect(Peers{Self: id, View: func() *cluster.View { return view }, Exchange: exchange})
+			logs[id].Connect(Peers{Self: id, View: func() *metadata.View { return view }, Exchange: exchange})
 		}
 		nodes := d.Voters[:3]
 		for _, id := range nodes {
@@ -78,7 +79,7 @@ func TestEventsOutliveARollingRestart(t *testing.T) {
 			logs[id].Spread(ctx)
 			start(id)
 		}
-		var got []cluster.NodeID
+		var got []metadata.NodeID
 		for _, e := range logs["c"].Collect(t.Context()) {
 			got = append(got, e.Node)
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 )
 
 // kindKey is the attribute that makes a log record an event.
@@ -38,7 +38,7 @@ func (h handler) Handle(ctx context.Context, r slog.Record) error {
 				details = append(details, a.Key+"="+a.Value.Resolve().String())
 			}
 		}
-		h.log.add(cluster.Event{Time: r.Time.UnixMilli(), Kind: attrs[at].Value.String(), Message: r.Message, Details: strings.Join(details, ", ")})
+		h.log.add(control.Event{Time: r.Time.UnixMilli(), Kind: attrs[at].Value.String(), Message: r.Message, Details: strings.Join(details, ", ")})
 	}
 	if !h.next.Enabled(ctx, r.Level) {
 		return nil

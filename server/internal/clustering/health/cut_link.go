@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/limits/governor"
@@ -34,9 +34,9 @@ const (
 )
 
 // nodeSet is a set of nodes.
-type nodeSet map[cluster.NodeID]bool
+type nodeSet map[metadata.NodeID]bool
 
-func setOf(ids []cluster.NodeID) nodeSet {
+func setOf(ids []metadata.NodeID) nodeSet {
 	s := nodeSet{}
 	for _, id := range ids {
 		s[id] = true
@@ -44,14 +44,14 @@ func setOf(ids []cluster.NodeID) nodeSet {
 	return s
 }
 
-func (s nodeSet) sorted() []cluster.NodeID { return slices.Sorted(maps.Keys(s)) }
+func (s nodeSet) sorted() []metadata.NodeID { return slices.Sorted(maps.Keys(s)) }
 
 // reviewMissed updates since when this node has missed the followers of its groups, and wakes avoidCutLinks if it has missed
 // one for an election timeout. Only watchLinks calls it.
 func (t *Tracker) reviewMissed(silent nodeSet, now time.Duration) {
 	missed := setOf(t.network.Load().down)
 	maps.Copy(missed, silent)
-	maps.DeleteFunc(t.missedSince, func(id cluster.NodeID, _ time.Duration) bool { return !missed[id] })
+	maps.DeleteFunc(t.missedSince, func(id metadata.NodeID, _ time.Duration) bool { return !missed[id] })
 	for id := range missed {
 		if t.missedSince[id] == 0 {
 			t.missedSince[id] = now
@@ -65,8 +65,8 @@ func (t *Tracker) reviewMissed(silent nodeSet, now time.Duration) {
 	}
 }
 
-// Reach implements cluster.ControlOptions.Reach.
-func (t *Tracker) Reach(ctx context.Context, ids []cluster.NodeID, mutual bool) (reached []cluster.NodeID) {
+// Reach implements control.Options.Reach.
+func (t *Tracker) Reach(ctx context.Context, ids []metadata.NodeID, mutual bool) (reached []metadata.NodeID) {
 	ctx, cancel := context.WithTimeout(ctx, t.probeTimeout())
 	defer cancel()
 	v, answered := t.node.View(), make([]bool, len(ids))
@@ -88,9 +88,9 @@ func (t *Tracker) Reach(ctx context.Context, ids []cluster.NodeID, mutual bool) 
 }
 
 // reaches probes a node. If mutual is set, it has the node probe this one instead, which tests both directions.
-func (t *Tracker) reaches(ctx context.Context, address string, id cluster.NodeID, mutual bool) bool {
+func (t *Tracker) reaches(ctx context.Context, address string, id metadata.NodeID, mutual bool) bool {
 	if mutual {
-		reached, _ := t.client.Reach(ctx, address, id, []cluster.NodeID{t.self}, false) // empty after an error
+		reached, _ := t.client.Reach(ctx, address, id, []metadata.NodeID{t.self}, false) // empty after an error
 		return len(reached) > 0
 	}
 	_, err := t.client.Probe(ctx, address, t.self, id, probeBytes)
@@ -98,7 +98,7 @@ func (t *Tracker) reaches(ctx context.Context, address string, id cluster.NodeID
 }
 
 // askReach returns the peers that a node reaches in both directions.
-func (t *Tracker) askReach(ctx context.Context, id cluster.NodeID, peers []cluster.NodeID) (nodeSet, error) {
+func (t *Tracker) askReach(ctx context.Context, id metadata.NodeID, peers []metadata.NodeID) (nodeSet, error) {
 	v := t.node.View()
 	if v == nil || v.Address(id) == "" {
 		return nil, errNoAddress
@@ -110,7 +110,7 @@ func (t *Tracker) askReach(ctx context.Context, id cluster.NodeID, peers []clust
 }
 
 // askAll calls askReach concurrently, and returns the answers by node. A node that fails reaches none.
-func (t *Tracker) askAll(ctx context.Context, questions map[cluster.NodeID]nodeSet) map[cluster.NodeID]nodeSet {
+func (t *Tracker) askAll(ctx context.Context, questions map[metadata.NodeID]nodeSet) map[metadata.NodeID]nodeSet {
 	ids := slices.Sorted(maps.Keys(questions))
 	answers := make([]nodeSet, len(ids))
 	var calls sync.WaitGroup
@@ -118,7 +118,7 @@ func (t *Tracker) askAll(ctx context.Context, questions map[cluster.NodeID]nodeS
 		calls.Go(func() { answers[i], _ = t.askReach(ctx, id, questions[id].sorted()) })
 	}
 	calls.Wait()
-	reached := map[cluster.NodeID]nodeSet{}
+	reached := map[metadata.NodeID]nodeSet{}
 	for i, id := range ids {
 		reached[id] = answers[i]
 	}
@@ -127,7 +127,7 @@ func (t *Tracker) askAll(ctx context.Context, questions map[cluster.NodeID]nodeS
 
 // mayHaveGoodLink reports whether a peer's latest report allows that its link to another node is good. That rules out dead
 // nodes without a request, and nodes whose links all work by chance.
-func (t *Tracker) mayHaveGoodLink(from, to cluster.NodeID) bool {
+func (t *Tracker) mayHaveGoodLink(from, to metadata.NodeID) bool {
 	t.links.Lock()
 	defer t.links.Unlock()
 	l := t.links.to[from]
@@ -141,7 +141,7 @@ func (t *Tracker) mayHaveGoodLink(from, to cluster.NodeID) bool {
 // cutGroup is a group that this node leads, and of which it misses followers.
 type cutGroup struct {
 	shard           *local.Shard
-	heard, missed   []cluster.NodeID // its followers
+	heard, missed   []metadata.NodeID // its followers
 	possibleLeaders []raftfsm.Follower
 }
 
@@ -151,14 +151,14 @@ func (t *Tracker) cutGroups(missed nodeSet) (groups []cutGroup) {
 	for _, sh := range t.ledGroups() {
 		g := cutGroup{shard: sh}
 		for _, f := range sh.Group.Followers() {
-			if id := cluster.NodeID(f.ID); missed[id] {
+			if id := metadata.NodeID(f.ID); missed[id] {
 				g.missed = append(g.missed, id)
 			} else {
 				g.heard = append(g.heard, id)
 			}
 		}
 		if len(g.missed) > 0 && t.cutHandOvers.allows(sh.ID, now) {
-			g.possibleLeaders = slices.DeleteFunc(sh.Group.Successors(), func(f raftfsm.Follower) bool { return missed[cluster.NodeID(f.ID)] })
+			g.possibleLeaders = slices.DeleteFunc(sh.Group.Successors(), func(f raftfsm.Follower) bool { return missed[metadata.NodeID(f.ID)] })
 			groups = append(groups, g)
 		}
 	}
@@ -168,17 +168,17 @@ func (t *Tracker) cutGroups(missed nodeSet) (groups []cutGroup) {
 // isBetterLeader reports whether a voter that reaches the given nodes would serve strictly more of the group's followers. cut
 // holds the nodes that this node does not reach.
 func (g *cutGroup) isBetterLeader(reached, cut nodeSet) bool {
-	gains := slices.ContainsFunc(g.missed, func(id cluster.NodeID) bool { return cut[id] && reached[id] })
-	loses := slices.ContainsFunc(g.heard, func(id cluster.NodeID) bool { return !reached[id] })
+	gains := slices.ContainsFunc(g.missed, func(id metadata.NodeID) bool { return cut[id] && reached[id] })
+	loses := slices.ContainsFunc(g.heard, func(id metadata.NodeID) bool { return !reached[id] })
 	return gains && !loses
 }
 
 // questionsFor returns, by possible leader, the nodes that peersOf selects in any of its groups.
-func questionsFor(groups []cutGroup, peersOf func(g *cutGroup, voter cluster.NodeID) []cluster.NodeID) map[cluster.NodeID]nodeSet {
-	questions := map[cluster.NodeID]nodeSet{}
+func questionsFor(groups []cutGroup, peersOf func(g *cutGroup, voter metadata.NodeID) []metadata.NodeID) map[metadata.NodeID]nodeSet {
+	questions := map[metadata.NodeID]nodeSet{}
 	for i := range groups {
 		for _, f := range groups[i].possibleLeaders {
-			voter := cluster.NodeID(f.ID)
+			voter := metadata.NodeID(f.ID)
 			for _, id := range peersOf(&groups[i], voter) {
 				if questions[voter] == nil {
 					questions[voter] = nodeSet{}
@@ -190,8 +190,8 @@ func questionsFor(groups []cutGroup, peersOf func(g *cutGroup, voter cluster.Nod
 	return questions
 }
 
-func filterNodes(ids []cluster.NodeID, keep func(cluster.NodeID) bool) []cluster.NodeID {
-	return slices.DeleteFunc(slices.Clone(ids), func(id cluster.NodeID) bool { return !keep(id) })
+func filterNodes(ids []metadata.NodeID, keep func(metadata.NodeID) bool) []metadata.NodeID {
+	return slices.DeleteFunc(slices.Clone(ids), func(id metadata.NodeID) bool { return !keep(id) })
 }
 
 // avoidCutLinks takes steps 2 to 4 for all groups at once, and transfers the leaderships that have a better leader.
@@ -200,8 +200,8 @@ func (t *Tracker) avoidCutLinks(ctx context.Context) {
 	if len(groups) == 0 || t.Resigning() {
 		return
 	}
-	vouched := t.askAll(ctx, questionsFor(groups, func(g *cutGroup, voter cluster.NodeID) []cluster.NodeID {
-		return filterNodes(g.missed, func(id cluster.NodeID) bool { return t.mayHaveGoodLink(voter, id) })
+	vouched := t.askAll(ctx, questionsFor(groups, func(g *cutGroup, voter metadata.NodeID) []metadata.NodeID {
+		return filterNodes(g.missed, func(id metadata.NodeID) bool { return t.mayHaveGoodLink(voter, id) })
 	}))
 	cut := nodeSet{}
 	for _, reached := range vouched {
@@ -214,25 +214,25 @@ func (t *Tracker) avoidCutLinks(ctx context.Context) {
 	if len(cut) == 0 || t.Patience.Paused()-paused >= t.electionTimeout {
 		return
 	}
-	reached := t.askAll(ctx, questionsFor(groups, func(g *cutGroup, voter cluster.NodeID) []cluster.NodeID {
-		gained := filterNodes(g.missed, func(id cluster.NodeID) bool { return cut[id] && vouched[voter][id] && t.mayHaveGoodLink(voter, id) })
+	reached := t.askAll(ctx, questionsFor(groups, func(g *cutGroup, voter metadata.NodeID) []metadata.NodeID {
+		gained := filterNodes(g.missed, func(id metadata.NodeID) bool { return cut[id] && vouched[voter][id] && t.mayHaveGoodLink(voter, id) })
 		if len(gained) == 0 {
 			return nil
 		}
 		return append(gained, g.heard...)
 	}))
-	maps.DeleteFunc(cut, func(id cluster.NodeID, _ bool) bool { return !(*t.missed.Load())[id] })
+	maps.DeleteFunc(cut, func(id metadata.NodeID, _ bool) bool { return !(*t.missed.Load())[id] })
 	t.handOverGroups(ctx, groups, reached, cut)
 }
 
 // handOverGroups transfers each group to the first better leader that takes it. reached is by voter.
-func (t *Tracker) handOverGroups(ctx context.Context, groups []cutGroup, reached map[cluster.NodeID]nodeSet, cut nodeSet) {
+func (t *Tracker) handOverGroups(ctx context.Context, groups []cutGroup, reached map[metadata.NodeID]nodeSet, cut nodeSet) {
 	errs, moved := make([]error, len(groups)), make([]bool, len(groups))
 	var transfers sync.WaitGroup
 	for i, g := range groups {
 		transfers.Go(func() {
 			for _, f := range g.possibleLeaders {
-				if !moved[i] && g.isBetterLeader(reached[cluster.NodeID(f.ID)], cut) {
+				if !moved[i] && g.isBetterLeader(reached[metadata.NodeID(f.ID)], cut) {
 					t.reasons.Store(g.shard.ID, "this node's link to a follower is cut, and the other node reaches that follower")
 					errs[i] = g.shard.Group.TransferLeadership(f.ID, f.Address)
 					moved[i] = errs[i] == nil || g.shard.Group.State() != raft.Leader
@@ -260,15 +260,15 @@ func (t *Tracker) handOverGroups(ctx context.Context, groups []cutGroup, reached
 }
 
 // losesFollowers reports whether a node fails to reach a follower of the group that this node reaches.
-func (t *Tracker) losesFollowers(ctx context.Context, group uint32, successor cluster.NodeID) bool {
-	var followers []cluster.NodeID
+func (t *Tracker) losesFollowers(ctx context.Context, group uint32, successor metadata.NodeID) bool {
+	var followers []metadata.NodeID
 	for _, sh := range t.node.Groups() {
 		if sh.ID != group {
 			continue
 		}
 		for _, f := range sh.Group.Followers() {
 			if f.Silent < t.electionTimeout {
-				followers = append(followers, cluster.NodeID(f.ID))
+				followers = append(followers, metadata.NodeID(f.ID))
 			}
 		}
 	}
@@ -276,5 +276,5 @@ func (t *Tracker) losesFollowers(ctx context.Context, group uint32, successor cl
 	if err != nil {
 		return true
 	}
-	return len(t.Reach(ctx, filterNodes(followers, func(id cluster.NodeID) bool { return !reached[id] }), true)) > 0
+	return len(t.Reach(ctx, filterNodes(followers, func(id metadata.NodeID) bool { return !reached[id] }), true)) > 0
 }

@@ -11,7 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/internal/tick"
 	"github.com/larder-db/larder/server/internal/limits/governor"
@@ -47,8 +48,8 @@ type link struct {
 	stop context.CancelFunc
 	wake chan struct{}
 
-	large      bool            // the peer is a follower that lacks entries
-	report     *cluster.Health // nil unless the peer has answered the latest probe, or a smaller one
+	large      bool         // the peer is a follower that lacks entries
+	report     *plan.Health // nil unless the peer has answered the latest probe, or a smaller one
 	reportAt   time.Duration
 	answeredAt time.Duration // when the peer last answered a probe of any size, or the link was created
 	heardAt    time.Duration // when a probe of the peer last arrived
@@ -60,10 +61,10 @@ type link struct {
 // networkVerdict is the result of judgeLinks.
 type networkVerdict struct {
 	governor.NetworkHealth
-	links []cluster.Link
-	unfit []cluster.NodeID // peers that report to be no better than a node with bad links
-	down  []cluster.NodeID // peers whose link is down in either direction
-	stuck int              // followers on responsive nodes that acknowledge no entries
+	links []plan.Link
+	unfit []metadata.NodeID // peers that report to be no better than a node with bad links
+	down  []metadata.NodeID // peers whose link is down in either direction
+	stuck int               // followers on responsive nodes that acknowledge no entries
 }
 
 // watchLinks probes the node's peers and judges the results, until ctx ends.
@@ -84,11 +85,11 @@ func (t *Tracker) watchLinks(ctx context.Context) {
 }
 
 // linkPeers returns the nodes to probe: the other voters, and the leaders of this node's replicas.
-func (t *Tracker) linkPeers() []cluster.NodeID {
+func (t *Tracker) linkPeers() []metadata.NodeID {
 	ids := t.otherVoters()
 	for _, sh := range t.node.Groups() {
 		_, leader := sh.Group.Leader()
-		if id := cluster.NodeID(leader); id != "" && id != t.self && len(ids) < maxLinks && !slices.Contains(ids, id) {
+		if id := metadata.NodeID(leader); id != "" && id != t.self && len(ids) < maxLinks && !slices.Contains(ids, id) {
 			ids = append(ids, id)
 		}
 	}
@@ -102,17 +103,17 @@ func (t *Tracker) reviewFollowers() (waiting, silent nodeSet, stuck int) {
 	for _, sh := range t.node.Groups() {
 		for _, f := range sh.Group.Followers() {
 			if f.Stuck >= t.electionTimeout {
-				waiting[cluster.NodeID(f.ID)] = true
+				waiting[metadata.NodeID(f.ID)] = true
 			}
 			if f.Silent >= t.electionTimeout {
-				silent[cluster.NodeID(f.ID)] = true
+				silent[metadata.NodeID(f.ID)] = true
 			}
 		}
 		if len(waiting) == 0 {
 			continue
 		}
 		for _, id := range sh.Group.StuckFollowers() {
-			if !slices.Contains(t.node.Unresponsive(), cluster.NodeID(id)) {
+			if !slices.Contains(t.node.Unresponsive(), metadata.NodeID(id)) {
 				stuck++
 			}
 		}
@@ -121,10 +122,10 @@ func (t *Tracker) reviewFollowers() (waiting, silent nodeSet, stuck int) {
 }
 
 // updateLinks starts and stops the goroutines that probe, so that there is one for each peer.
-func (t *Tracker) updateLinks(ctx context.Context, probes *sync.WaitGroup, peers []cluster.NodeID, waiting nodeSet) {
+func (t *Tracker) updateLinks(ctx context.Context, probes *sync.WaitGroup, peers []metadata.NodeID, waiting nodeSet) {
 	t.links.Lock()
 	defer t.links.Unlock()
-	maps.DeleteFunc(t.links.to, func(id cluster.NodeID, l *link) bool {
+	maps.DeleteFunc(t.links.to, func(id metadata.NodeID, l *link) bool {
 		gone := !slices.Contains(peers, id)
 		if gone {
 			l.stop()
@@ -147,7 +148,7 @@ func (t *Tracker) updateLinks(ctx context.Context, probes *sync.WaitGroup, peers
 }
 
 // probeLink probes a peer until ctx ends.
-func (t *Tracker) probeLink(ctx context.Context, id cluster.NodeID, l *link) {
+func (t *Tracker) probeLink(ctx context.Context, id metadata.NodeID, l *link) {
 	for ctx.Err() == nil {
 		t.links.Lock()
 		padding := probeBytes
@@ -178,7 +179,7 @@ type probeResult struct {
 	timedOut bool
 }
 
-func (t *Tracker) probe(ctx context.Context, id cluster.NodeID, padding int) (r probeResult) {
+func (t *Tracker) probe(ctx context.Context, id metadata.NodeID, padding int) (r probeResult) {
 	v := t.node.View()
 	if v == nil || v.Address(id) == "" {
 		r.err = errNoAddress
@@ -224,7 +225,7 @@ func (t *Tracker) recordProbes(l *link, results []probeResult) (pause time.Durat
 	if l.report, l.reportAt = last.health, now; last.err != nil && l.State() == governor.LinkDown {
 		l.oldTroubles = -1
 	} else if l.report != nil && l.report.Links != nil {
-		troubles := cmp.Or(l.report.Links.To(t.self), new(cluster.Link)).Troubles
+		troubles := cmp.Or(l.report.Links.To(t.self), new(plan.Link)).Troubles
 		if l.oldTroubles < 0 || troubles < l.oldTroubles {
 			l.oldTroubles = troubles
 		}
@@ -254,11 +255,11 @@ func (t *Tracker) judgeLinks(stuck int) {
 		l := t.links.to[id]
 		p := t.peerLinkLocked(id, l)
 		peers, troubled = append(peers, p), troubled || p.State.IsBad()
-		v.links = append(v.links, cluster.Link{Node: id, State: l.State().String(), Troubles: l.Troubles, Running: p.Reports || p.Vouched})
+		v.links = append(v.links, plan.Link{Node: id, State: l.State().String(), Troubles: l.Troubles, Running: p.Reports || p.Vouched})
 		if p.State == governor.LinkDown {
 			v.down = append(v.down, id)
 		}
-		if l.report != nil && !l.report.Fitness.MayReplace(cluster.UnfitBadLinks, false) {
+		if l.report != nil && !l.report.Fitness.MayReplace(plan.UnfitBadLinks, false) {
 			v.unfit = append(v.unfit, id)
 		}
 	}
@@ -274,7 +275,7 @@ func (t *Tracker) judgeLinks(stuck int) {
 }
 
 // peerLinkLocked combines this node's probes of a peer with the peers' reports.
-func (t *Tracker) peerLinkLocked(id cluster.NodeID, l *link) governor.PeerLink {
+func (t *Tracker) peerLinkLocked(id metadata.NodeID, l *link) governor.PeerLink {
 	good := governor.LinkGood.String()
 	p := governor.PeerLink{State: l.State(), TimesOut: l.TimesOut(), Reports: l.report != nil}
 	// Evidence of the peer counts only if it cannot date from before the peer has stopped, and is recent.
@@ -308,8 +309,8 @@ func (t *Tracker) peerLinkLocked(id cluster.NodeID, l *link) governor.PeerLink {
 	return p
 }
 
-// NoteProbe implements cluster.ControlOptions.Probed.
-func (t *Tracker) NoteProbe(from cluster.NodeID) {
+// NoteProbe implements control.Options.Probed.
+func (t *Tracker) NoteProbe(from metadata.NodeID) {
 	t.links.Lock()
 	defer t.links.Unlock()
 	if l := t.links.to[from]; l != nil {
@@ -321,7 +322,7 @@ func (t *Tracker) NoteProbe(from cluster.NodeID) {
 
 // IsUnreachable implements raftfsm.Options.IsUnreachable.
 func (t *Tracker) IsUnreachable(id raft.ServerID) bool {
-	return slices.ContainsFunc(t.network.Load().links, func(l cluster.Link) bool {
-		return l.Node == cluster.NodeID(id) && l.State == governor.LinkDown.String()
+	return slices.ContainsFunc(t.network.Load().links, func(l plan.Link) bool {
+		return l.Node == metadata.NodeID(id) && l.State == governor.LinkDown.String()
 	})
 }

@@ -13,7 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
@@ -32,14 +33,14 @@ const (
 
 // answer is the outcome of a request for a node's health. One of the fields is nil.
 type answer struct {
-	health *cluster.Health
+	health *plan.Health
 	err    error
 }
 
 var errNoAddress = errors.New("the node's address is unknown")
 
 // ask requests the health of nodes concurrently. It waits for one election timeout.
-func (t *Tracker) ask(ctx context.Context, ids []cluster.NodeID, group uint32) []answer {
+func (t *Tracker) ask(ctx context.Context, ids []metadata.NodeID, group uint32) []answer {
 	ctx, cancel := context.WithTimeout(ctx, t.electionTimeout)
 	defer cancel()
 	v, answers := t.node.View(), make([]answer, len(ids))
@@ -63,7 +64,7 @@ type peerDisks struct {
 
 // pollPeers asks the other voters about their disks. It runs only while this node's is suspect.
 func (t *Tracker) pollPeers(ctx context.Context) {
-	answers := t.ask(ctx, t.otherVoters(), cluster.MetaGroup)
+	answers := t.ask(ctx, t.otherVoters(), metadata.MetaGroup)
 	p := &peerDisks{at: t.now()}
 	for _, a := range answers {
 		if a.err != nil {
@@ -79,10 +80,10 @@ func (t *Tracker) pollPeers(ctx context.Context) {
 }
 
 // otherVoters returns up to maxPeers voters of this node's shards. Those of the meta group count only if there are none.
-func (t *Tracker) otherVoters() (ids []cluster.NodeID) {
+func (t *Tracker) otherVoters() (ids []metadata.NodeID) {
 	v := t.node.View()
 	for _, sh := range t.node.Groups() {
-		if v == nil || sh.ID == cluster.MetaGroup && len(ids) > 0 {
+		if v == nil || sh.ID == metadata.MetaGroup && len(ids) > 0 {
 			break
 		}
 		voters, _ := v.Metadata.Desired(sh.ID)
@@ -100,25 +101,25 @@ func (t *Tracker) noteFlagged(now time.Duration) {
 	list := t.node.Unresponsive()
 	t.flagged.Lock()
 	defer t.flagged.Unlock()
-	maps.DeleteFunc(t.flagged.at, func(_ cluster.NodeID, at time.Duration) bool { return now-at > flagHoldDown })
+	maps.DeleteFunc(t.flagged.at, func(_ metadata.NodeID, at time.Duration) bool { return now-at > flagHoldDown })
 	for _, id := range list {
 		t.flagged.at[id] = now
 	}
 }
 
 // fitnessOf combines a node's answer with this node's knowledge of it.
-func (t *Tracker) fitnessOf(id cluster.NodeID, a answer) cluster.Fitness {
-	f := cluster.Fit
+func (t *Tracker) fitnessOf(id metadata.NodeID, a answer) plan.Fitness {
+	f := plan.Fit
 	if a.health != nil {
 		f = a.health.Fitness
 	}
 	if a.err != nil || slices.Contains(t.node.Unresponsive(), id) {
-		return f.Worse(cluster.UnfitFailed)
+		return f.Worse(plan.UnfitFailed)
 	}
 	t.flagged.Lock()
 	defer t.flagged.Unlock()
 	if _, recently := t.flagged.at[id]; recently {
-		return f.Worse(cluster.UnfitRecovering)
+		return f.Worse(plan.UnfitRecovering)
 	}
 	return f
 }
@@ -126,8 +127,8 @@ func (t *Tracker) fitnessOf(id cluster.NodeID, a answer) cluster.Fitness {
 var errNoneFit = errors.New("no voter is fit to take over")
 
 // rank returns the candidates that may take over a group from a leader of the given fitness, fittest first, or errNoneFit.
-func (t *Tracker) rank(ctx context.Context, group uint32, candidates []cluster.NodeID, leader cluster.Fitness, optional bool) (fit []cluster.NodeID, err error) {
-	fitness := map[cluster.NodeID]cluster.Fitness{}
+func (t *Tracker) rank(ctx context.Context, group uint32, candidates []metadata.NodeID, leader plan.Fitness, optional bool) (fit []metadata.NodeID, err error) {
+	fitness := map[metadata.NodeID]plan.Fitness{}
 	var reasons []string
 	for i, a := range t.ask(ctx, candidates, group) {
 		id := candidates[i]
@@ -140,12 +141,12 @@ func (t *Tracker) rank(ctx context.Context, group uint32, candidates []cluster.N
 	if len(fit) == 0 {
 		return nil, fmt.Errorf("%w: %s", errNoneFit, strings.Join(reasons, "; "))
 	}
-	slices.SortStableFunc(fit, func(a, b cluster.NodeID) int { return fitness[a].Compare(fitness[b]) })
+	slices.SortStableFunc(fit, func(a, b metadata.NodeID) int { return fitness[a].Compare(fitness[b]) })
 	return fit, nil
 }
 
-// Successor implements cluster.AgentOptions.Successor.
-func (t *Tracker) Successor(ctx context.Context, group uint32, candidates []cluster.NodeID, optional bool) cluster.NodeID {
+// Successor implements agent.Options.Successor.
+func (t *Tracker) Successor(ctx context.Context, group uint32, candidates []metadata.NodeID, optional bool) metadata.NodeID {
 	if optional && (t.disk.Load().BacksOff || t.network.Load().BacksOff) {
 		return ""
 	}
@@ -171,9 +172,9 @@ func (t *Tracker) Ranking(group uint32) func(context.Context, []raft.ServerID, b
 	return func(ctx context.Context, voters []raft.ServerID, damaged bool) ([]raft.ServerID, error) {
 		own := t.fitness(group)
 		if damaged {
-			own = own.Worse(cluster.UnfitDamaged)
+			own = own.Worse(plan.UnfitDamaged)
 		}
-		fit, err := t.rank(ctx, group, convertIDs[cluster.NodeID](voters), own, false)
+		fit, err := t.rank(ctx, group, convertIDs[metadata.NodeID](voters), own, false)
 		if err == nil && !damaged && t.isTransferPlanned() {
 			fit, err = t.awaitApplied(ctx, group, fit)
 		}
@@ -181,7 +182,7 @@ func (t *Tracker) Ranking(group uint32) func(context.Context, []raft.ServerID, b
 		if err != nil {
 			return nil, err
 		}
-		if own.Compare(cluster.UnfitSlow) >= 0 || own == cluster.UnfitMismatched {
+		if own.Compare(plan.UnfitSlow) >= 0 || own == plan.UnfitMismatched {
 			reason = "this node " + own.Describe()
 		} else if !planned {
 			reason = "an operator has requested it"

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/limits/governor"
@@ -122,7 +122,7 @@ func (t *Tracker) stepDownIfLinksAreBad(ruledOut func(f raftfsm.Follower, electi
 			if f.Suffrage != raft.Voter {
 				continue
 			}
-			if voters++; f.Silent < t.hurryTime() && !slices.Contains(network.unfit, cluster.NodeID(f.ID)) {
+			if voters++; f.Silent < t.hurryTime() && !slices.Contains(network.unfit, metadata.NodeID(f.ID)) {
 				electors++
 				transferable = transferable || !ruledOut(f, t.electionTimeout)
 			}

@@ -6,7 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/server/internal/local"
 )
@@ -30,13 +31,13 @@ func (t *Tracker) group(id uint32) *local.Shard {
 }
 
 // reportApplying returns the progress of the node's replica of a group, or nil if it has none.
-func (t *Tracker) reportApplying(group uint32) *cluster.ApplyProgress {
+func (t *Tracker) reportApplying(group uint32) *plan.ApplyProgress {
 	sh := t.group(group)
 	if sh == nil {
 		return nil
 	}
 	_, active := sh.Group.Applying()
-	return &cluster.ApplyProgress{Index: sh.Engine.AppliedIndex(), Active: active}
+	return &plan.ApplyProgress{Index: sh.Engine.AppliedIndex(), Active: active}
 }
 
 // isTransferPlanned reports whether this node can keep serving until a successor is ready.
@@ -49,7 +50,7 @@ func (t *Tracker) isTransferPlanned() bool {
 
 // awaitApplied waits up to an election timeout for the entry that this node is applying, and then for one of the fittest
 // candidates to apply as much. It returns the candidates that have done so. If none of them is working on entries, it returns all.
-func (t *Tracker) awaitApplied(ctx context.Context, group uint32, candidates []cluster.NodeID) ([]cluster.NodeID, error) {
+func (t *Tracker) awaitApplied(ctx context.Context, group uint32, candidates []metadata.NodeID) ([]metadata.NodeID, error) {
 	sh, deadline := t.group(group), t.now()+t.electionTimeout
 	if sh == nil {
 		return candidates, nil
@@ -78,8 +79,8 @@ func (t *Tracker) awaitApplied(ctx context.Context, group uint32, candidates []c
 
 // readyCandidates returns the candidates that have applied an index, unless a fitter one has not, and whether any other one is
 // applying entries. The candidates are ordered by fitness. One that reports no progress counts as ready.
-func readyCandidates(candidates []cluster.NodeID, answers []answer, index uint64) (ready []cluster.NodeID, applying bool) {
-	var lagging *cluster.Health // the fittest that is not ready
+func readyCandidates(candidates []metadata.NodeID, answers []answer, index uint64) (ready []metadata.NodeID, applying bool) {
+	var lagging *plan.Health // the fittest that is not ready
 	for i, a := range answers {
 		h := a.health
 		if h != nil && h.Applied != nil && h.Applied.Index < index {

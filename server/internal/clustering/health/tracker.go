@@ -19,7 +19,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/sys/diskwatch"
 	"github.com/larder-db/larder/raftfsm"
@@ -34,9 +36,9 @@ type Node interface {
 	// Groups returns the open replicas, including the meta group's, which comes last.
 	Groups() []*local.Shard
 	// View returns the cluster metadata, or nil.
-	View() *cluster.View
+	View() *metadata.View
 	// Unresponsive returns the nodes that are flagged as failed.
-	Unresponsive() []cluster.NodeID
+	Unresponsive() []metadata.NodeID
 }
 
 const (
@@ -63,8 +65,8 @@ type Tracker struct {
 	created         time.Time
 
 	// Start sets these.
-	client    *cluster.Client
-	self      cluster.NodeID
+	client    *control.Client
+	self      metadata.NodeID
 	restarted bool
 
 	disk       atomic.Pointer[governor.DiskHealth]
@@ -79,21 +81,21 @@ type Tracker struct {
 
 	flagged struct {
 		lock.Leaf
-		at map[cluster.NodeID]time.Duration // when each node was last seen flagged as failed, within flagHoldDown
+		at map[metadata.NodeID]time.Duration // when each node was last seen flagged as failed, within flagHoldDown
 	}
 
 	links struct {
 		lock.Leaf
-		to         map[cluster.NodeID]*link
+		to         map[metadata.NodeID]*link
 		hurryUntil time.Duration
 	}
 	stepDowns stepDowns // only resign uses it
 
-	missed       atomic.Pointer[nodeSet]          // the nodes that have been silent or unreachable for an election timeout
-	missedSince  map[cluster.NodeID]time.Duration // only watchLinks uses it
-	cutTrustedAt atomic.Int64                     // the end of the hold-down after a hand-over for a cut link
-	cutHandOvers stepDowns                        // only avoidCutLinks uses it, and cutFailures
-	cutFailures  int                              // rounds in a row in which a transfer has failed
+	missed       atomic.Pointer[nodeSet]           // the nodes that have been silent or unreachable for an election timeout
+	missedSince  map[metadata.NodeID]time.Duration // only watchLinks uses it
+	cutTrustedAt atomic.Int64                      // the end of the hold-down after a hand-over for a cut link
+	cutHandOvers stepDowns                         // only avoidCutLinks uses it, and cutFailures
+	cutFailures  int                               // rounds in a row in which a transfer has failed
 
 	loops                                             background.Group
 	wakePoll, wakeLinks, wakeResign, wakeCut, wakeLog chan struct{}
@@ -108,10 +110,10 @@ func New(node Node, log *slog.Logger, timeouts raftfsm.Timeouts) *Tracker {
 	t.Disk = diskwatch.New(t.Patience.Running)
 	t.network.Store(new(networkVerdict))
 	t.stepDowns, t.cutHandOvers = stepDowns{}, stepDowns{}
-	t.missedSince, t.wakeCut = map[cluster.NodeID]time.Duration{}, make(chan struct{}, 1)
-	t.links.to = map[cluster.NodeID]*link{}
+	t.missedSince, t.wakeCut = map[metadata.NodeID]time.Duration{}, make(chan struct{}, 1)
+	t.links.to = map[metadata.NodeID]*link{}
 	t.disk.Store(new(governor.DiskHealth))
-	t.flagged.at = map[cluster.NodeID]time.Duration{}
+	t.flagged.at = map[metadata.NodeID]time.Duration{}
 	return t
 }
 
@@ -119,7 +121,7 @@ func New(node Node, log *slog.Logger, timeouts raftfsm.Timeouts) *Tracker {
 func (t *Tracker) now() time.Duration { return time.Since(t.created) + 1 }
 
 // Start starts the background work, before any group opens.
-func (t *Tracker) Start(client *cluster.Client, self cluster.NodeID, restarted bool) {
+func (t *Tracker) Start(client *control.Client, self metadata.NodeID, restarted bool) {
 	t.client, t.self, t.restarted = client, self, restarted
 	t.loops.Start(t.measurePauses, t.observe, t.watchLinks, onWake(t.wakePoll, t.pollPeers), onWake(t.wakeResign, t.resign),
 		onWake(t.wakeCut, t.avoidCutLinks), t.logChanges)
@@ -271,37 +273,37 @@ func (t *Tracker) diskState(h *governor.DiskHealth) governor.DiskState {
 	return h.State
 }
 
-// fitness returns the node's fitness to lead a group, or cluster.AllGroups.
-func (t *Tracker) fitness(group uint32) cluster.Fitness {
+// fitness returns the node's fitness to lead a group, or plan.AllGroups.
+func (t *Tracker) fitness(group uint32) plan.Fitness {
 	c := t.Condition()
 	if c.CompareFitness(condition.Indexing) < 0 { // otherwise the indexes do not matter, and asking them may wait for the disk
 		c |= condition.Indexing.When(slices.ContainsFunc(t.node.Groups(), func(sh *local.Shard) bool {
-			return (group == sh.ID || group == cluster.AllGroups) && sh.Search != nil && sh.Search.Building()
+			return (group == sh.ID || group == plan.AllGroups) && sh.Search != nil && sh.Search.Building()
 		}))
 	}
-	return cluster.FitnessOf(c)
+	return plan.FitnessOf(c)
 }
 
-// Report implements cluster.ControlOptions.Health.
-func (t *Tracker) Report(group uint32) cluster.Health {
+// Report implements control.Options.Health.
+func (t *Tracker) Report(group uint32) plan.Health {
 	h, network := t.disk.Load(), t.network.Load()
-	return cluster.Health{
+	return plan.Health{
 		Disk: t.diskState(h).String(), Fitness: t.fitness(group), Latency: h.Latency.Microseconds(), Peak: h.Peak.Microseconds(), Resigned: t.reportResignation(h.Resigned),
 		Starved: t.Patience.Starved(), Paused: t.Patience.Paused().Microseconds(), Applied: t.reportApplying(group),
-		Links: &cluster.LinkReport{Peers: append([]cluster.Link{}, network.links...), Resigned: t.reportResignation(network.Resigned)},
+		Links: &plan.LinkReport{Peers: append([]plan.Link{}, network.links...), Resigned: t.reportResignation(network.Resigned)},
 	}
 }
 
 // reportResignation returns the form in which other nodes learn of a resignation, or nil if it is not recent.
-func (t *Tracker) reportResignation(r governor.Resignation) *cluster.Resignation {
+func (t *Tracker) reportResignation(r governor.Resignation) *plan.Resignation {
 	if age := t.now() - r.At; r.At > 0 && age < governor.ResignationWindow {
-		return &cluster.Resignation{Age: age.Microseconds(), Latency: r.Latency.Microseconds(), Futile: r.Futile}
+		return &plan.Resignation{Age: age.Microseconds(), Latency: r.Latency.Microseconds(), Futile: r.Futile}
 	}
 	return nil
 }
 
 // resignationAt is the inverse of reportResignation, for a report that has arrived at the given time.
-func resignationAt(now time.Duration, r *cluster.Resignation) governor.Resignation {
+func resignationAt(now time.Duration, r *plan.Resignation) governor.Resignation {
 	if r == nil {
 		return governor.Resignation{}
 	}
@@ -317,6 +319,6 @@ func (t *Tracker) Info() string {
 	return fmt.Sprintf("larder_disk_health:%s\r\nlarder_disk_slow:%d\r\nlarder_disk_stalled:%d\r\n"+
 		"larder_disk_latency_usec:%d\r\nlarder_disk_oldest_usec:%d\r\nlarder_fitness:%s\r\n"+
 		"larder_bad_links:%d\r\nlarder_stuck_replicas:%d\r\nlarder_failed_nodes:%d\r\nlarder_cpu_starved:%d\r\nlarder_election_timeout_msec:%d\r\n",
-		state, flag[state == governor.DiskSlow], flag[state == governor.DiskStalled], h.Latency.Microseconds(), h.Oldest.Microseconds(), t.fitness(cluster.AllGroups),
+		state, flag[state == governor.DiskSlow], flag[state == governor.DiskStalled], h.Latency.Microseconds(), h.Oldest.Microseconds(), t.fitness(plan.AllGroups),
 		network.BadLinks, network.stuck, len(t.node.Unresponsive()), flag[t.Patience.Starved()], (t.electionTimeout + t.Patience.Extension()).Milliseconds())
 }

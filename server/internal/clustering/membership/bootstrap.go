@@ -13,7 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -44,7 +45,7 @@ type bootstrapState struct {
 	mu struct {
 		lock.Leaf
 		// the node that has this node's promise, or ""
-		backs   cluster.NodeID
+		backs   metadata.NodeID
 		decided bool // the node is creating or joining a cluster, and makes no more promises
 	}
 }
@@ -69,7 +70,7 @@ func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds boo
 	metCount, warned, restoreLogged := 0, time.Now(), time.Time{}
 	for {
 		met, member := m.meetPeers(ctx, v, false)
-		if i := slices.IndexFunc(met, func(x cluster.Meeting) bool { return x.Restoring }); i >= 0 {
+		if i := slices.IndexFunc(met, func(x control.Meeting) bool { return x.Restoring }); i >= 0 {
 			if time.Since(restoreLogged) > background.SlowInterval {
 				restoreLogged = time.Now()
 				m.log.Info("waiting for another node to restore a backup and bootstrap the cluster", "node", met[i].Node)
@@ -87,7 +88,7 @@ func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds boo
 			metCount = len(met)
 			m.log.Info("discovered nodes for the bootstrap", "nodes", metCount+1, "expected", v.Cluster.Expect)
 		}
-		if self := cluster.NodeID(m.ID.Node); len(met)+1 >= v.Cluster.Expect && m.bootstrap.mayBootstrap() && !slices.ContainsFunc(met, func(x cluster.Meeting) bool { return x.Node < self }) {
+		if self := metadata.NodeID(m.ID.Node); len(met)+1 >= v.Cluster.Expect && m.bootstrap.mayBootstrap() && !slices.ContainsFunc(met, func(x control.Meeting) bool { return x.Node < self }) {
 			met, member = m.meetPeers(ctx, v, true)
 			backed := 1
 			for _, x := range met {
@@ -149,15 +150,15 @@ func (m *Member) warnOfSlowBootstrap(v *config.Values, found int) {
 // meetPeers contacts all addresses in cluster-join, and with wantPromise also requests each node's promise. If it finds a
 // member of an existing cluster, it returns that member's address. Otherwise it returns the nodes that are waiting with
 // a matching configuration.
-func (m *Member) meetPeers(ctx context.Context, v *config.Values, wantPromise bool) (met []cluster.Meeting, member string) {
+func (m *Member) meetPeers(ctx context.Context, v *config.Values, wantPromise bool) (met []control.Meeting, member string) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	self := m.bootstrap.greeting(m)
 	self.Asks = wantPromise
-	seen := map[cluster.NodeID]bool{self.Node: true}
+	seen := map[metadata.NodeID]bool{self.Node: true}
 	m.bootstrap.unanswered = nil
 	for _, address := range m.resolveJoinAddresses(ctx, v) {
-		other, err := cluster.MeetRoute.Call(ctx, m.Client, address, self)
+		other, err := control.MeetRoute.Call(ctx, m.Client, address, self)
 		switch {
 		case err != nil:
 			m.bootstrap.unanswered = append(m.bootstrap.unanswered, err.Error())
@@ -206,11 +207,11 @@ func (m *Member) resolveJoinAddresses(ctx context.Context, v *config.Values) (li
 }
 
 // handleMeet answers another node's meetPeers. It grants or releases a promise, and returns this node's greeting.
-func (m *Member) handleMeet(other cluster.Meeting) (cluster.Meeting, error) {
+func (m *Member) handleMeet(other control.Meeting) (control.Meeting, error) {
 	g := &m.bootstrap
 	if other.Asks {
 		if err := g.promise(m, other.Node); err != nil {
-			return cluster.Meeting{}, err
+			return control.Meeting{}, err
 		}
 	} else if other.Backs != "" && other.Cluster == "" {
 		g.releasePromise(other.Node)
@@ -240,10 +241,10 @@ func (g *bootstrapState) warnOnce(log *slog.Logger, message string, args ...any)
 const maxDistinctWarnings = 100
 
 // greeting returns the description of this node that it sends to other bootstrapping nodes.
-func (g *bootstrapState) greeting(m *Member) cluster.Meeting {
+func (g *bootstrapState) greeting(m *Member) control.Meeting {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	c := cluster.Meeting{Node: cluster.NodeID(m.ID.Node), Expect: g.expect, Backs: g.mu.backs}
+	c := control.Meeting{Node: metadata.NodeID(m.ID.Node), Expect: g.expect, Backs: g.mu.backs}
 	if id := m.clusterID.Load(); id != nil {
 		c.Cluster = *id
 	}
@@ -252,10 +253,10 @@ func (g *bootstrapState) greeting(m *Member) cluster.Meeting {
 
 // promise backs another node as the founder, if that node has a smaller ID and this node is still free to do so. The
 // promise is persisted before it takes effect.
-func (g *bootstrapState) promise(m *Member, other cluster.NodeID) error {
+func (g *bootstrapState) promise(m *Member, other metadata.NodeID) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.mu.decided || g.expect == 0 || g.mu.backs != "" || other >= cluster.NodeID(m.ID.Node) {
+	if g.mu.decided || g.expect == 0 || g.mu.backs != "" || other >= metadata.NodeID(m.ID.Node) {
 		return nil
 	}
 	id := m.ID
@@ -269,7 +270,7 @@ func (g *bootstrapState) promise(m *Member, other cluster.NodeID) error {
 
 // releasePromise withdraws the promise to other, if there is one. That node backs a third one, so it will not create a
 // cluster.
-func (g *bootstrapState) releasePromise(other cluster.NodeID) {
+func (g *bootstrapState) releasePromise(other metadata.NodeID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.mu.backs == other {

@@ -3,13 +3,13 @@ package membership
 import (
 	"strings"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
 )
 
 // agreeingDirectives lists the directives that should have the same value on all nodes. larder cluster add prints them, and the
-// status reports differences (cluster/directives.go).
+// status reports differences (cluster/metadata/directives.go).
 var agreeingDirectives = []struct {
 	name string
 	// required keeps a node with another value from leading. Such a directive must not change at run time.
@@ -38,7 +38,7 @@ var agreeingDirectives = []struct {
 }
 
 // Directives returns this node's values of the directives that all nodes should share.
-func (m *Member) Directives() (list []cluster.Directive) {
+func (m *Member) Directives() (list []metadata.Directive) {
 	v := m.config.Load()
 	for _, d := range agreeingDirectives {
 		if d.applies != nil && !d.applies(v) {
@@ -46,14 +46,14 @@ func (m *Member) Directives() (list []cluster.Directive) {
 		}
 		value := v.Text(d.name)
 		isDefault := value == strings.Trim(config.Lookup(d.name).Default, `"`)
-		list = append(list, cluster.Directive{Name: d.name, Value: redact.Location(value), Default: isDefault, Required: d.required})
+		list = append(list, metadata.Directive{Name: d.name, Value: redact.Location(value), Default: isDefault, Required: d.required})
 	}
 	return list
 }
 
 // cachedMismatch is the result of IsMismatched for one view.
 type cachedMismatch struct {
-	view       *cluster.View
+	view       *metadata.View
 	mismatched bool
 }
 
@@ -65,7 +65,7 @@ func (m *Member) IsMismatched() bool {
 	}
 	last := m.mismatch.Load()
 	if last == nil || last.view != v {
-		self := cluster.Node{ID: cluster.NodeID(m.ID.Node), State: cluster.NodeUp, Directives: cluster.EncodeDirectives(m.Directives())}
+		self := metadata.Node{ID: metadata.NodeID(m.ID.Node), State: metadata.NodeUp, Directives: metadata.EncodeDirectives(m.Directives())}
 		last = &cachedMismatch{v, v.Metadata.IsMismatched(self)}
 		m.mismatch.Store(last)
 	}

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -13,10 +13,10 @@ var externalDirectives = []string{
 	"cluster-announce-client-ipv4", "cluster-announce-client-ipv6", "cluster-announce-client-port", "cluster-announce-client-tls-port",
 }
 
-// externalAddress returns cluster.Node.External.
-func externalAddress(v *config.Values) cluster.ExternalAddress {
+// externalAddress returns metadata.Node.External.
+func externalAddress(v *config.Values) metadata.ExternalAddress {
 	c := &v.Cluster
-	a := cluster.ExternalAddress{IPv4: c.AnnounceClientIPv4, IPv6: c.AnnounceClientIPv6}
+	a := metadata.ExternalAddress{IPv4: c.AnnounceClientIPv4, IPv6: c.AnnounceClientIPv6}
 	switch {
 	case v.Port == 0: // Node.Client has the TLS port
 		a.Port = c.AnnounceClientTLSPort
@@ -30,7 +30,7 @@ func externalAddress(v *config.Values) cluster.ExternalAddress {
 
 // WithExternalAddresses returns the map for a cluster client that connects over IPv6 or IPv4. It does not modify m.
 func (m *ClusterMap) WithExternalAddresses(ipv6 bool) *ClusterMap {
-	if !slices.ContainsFunc(m.Nodes, func(n ClusterNode) bool { return n.external != cluster.ExternalAddress{} }) {
+	if !slices.ContainsFunc(m.Nodes, func(n ClusterNode) bool { return n.external != metadata.ExternalAddress{} }) {
 		return m
 	}
 	external := *m

@@ -7,7 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/datadir"
@@ -59,7 +60,7 @@ func (u *upgradeTracker) inherit(elapsed time.Duration) {
 }
 
 // observe updates the state from the metadata, and returns it.
-func (u *upgradeTracker) observe(d *cluster.Document, now time.Time) datadir.UpgradeState {
+func (u *upgradeTracker) observe(d *metadata.Cluster, now time.Time) datadir.UpgradeState {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	s := &u.mu.state
@@ -80,7 +81,7 @@ func (u *upgradeTracker) observe(d *cluster.Document, now time.Time) datadir.Upg
 }
 
 // observeUpgrade updates the state from a view, and saves it if it has changed notably. Calls must not overlap.
-func (m *Member) observeUpgrade(v *cluster.View) {
+func (m *Member) observeUpgrade(v *metadata.View) {
 	u := &m.upgrade
 	s := u.observe(v.Metadata, time.Now())
 	u.wasPending = u.wasPending || s.Level < engine.FeatureLevel
@@ -109,8 +110,8 @@ func (m *Member) ClusterLevel() int {
 }
 
 // UpgradeWindow returns this node's position on the finalization.
-func (m *Member) UpgradeWindow() cluster.UpgradeWindow {
-	w := cluster.UpgradeWindow{Level: m.FeatureLevel, Remaining: m.config.Load().Cluster.FinalizeAfter, Elapsed: m.upgrade.state().Upgraded}
+func (m *Member) UpgradeWindow() status.UpgradeWindow {
+	w := status.UpgradeWindow{Level: m.FeatureLevel, Remaining: m.config.Load().Cluster.FinalizeAfter, Elapsed: m.upgrade.state().Upgraded}
 	if w.Remaining > 0 {
 		w.Remaining = max(w.Remaining-w.Elapsed, 0)
 	}
@@ -118,7 +119,7 @@ func (m *Member) UpgradeWindow() cluster.UpgradeWindow {
 }
 
 // inheritCount raises this node's count to the highest of the other nodes. It reports whether they have all answered.
-func (m *Member) inheritCount(ctx context.Context, d *cluster.Document) bool {
+func (m *Member) inheritCount(ctx context.Context, d *metadata.Cluster) bool {
 	if d.NodeToUpgrade() != nil { // no count has begun
 		return true
 	}
@@ -127,7 +128,7 @@ func (m *Member) inheritCount(ctx context.Context, d *cluster.Document) bool {
 	var calls sync.WaitGroup
 	var incomplete atomic.Bool
 	for _, n := range d.Nodes {
-		if n.State == cluster.NodeGone || n.ID == cluster.NodeID(m.ID.Node) {
+		if n.State == metadata.NodeGone || n.ID == metadata.NodeID(m.ID.Node) {
 			continue
 		}
 		calls.Go(func() {
@@ -150,11 +151,11 @@ func (m *Member) announcedRelease() (release string, level int) {
 	if v := m.View(); v != nil {
 		level = min(v.Level, m.FeatureLevel)
 	}
-	return m.release, max(level, cluster.MinLevel)
+	return m.release, max(level, metadata.MinLevel)
 }
 
 // selfAsFounder is Self for a new cluster, which starts at the newest level.
-func (m *Member) selfAsFounder() cluster.Node {
+func (m *Member) selfAsFounder() metadata.Node {
 	self := m.Self()
 	self.FeatureLevel = m.FeatureLevel
 	return self

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/arch"
 	"github.com/larder-db/larder/server/config"
@@ -34,7 +34,7 @@ func TestUpgradeTrackerCountsOnlyTimeWithAllNodesUpgraded(t *testing.T) {
 			u.reset(saved)
 		}
 		now = now.Add(time.Hour)
-		d := cluster.Document{Version: step.version, Nodes: []cluster.Node{{Release: step.release, FeatureLevel: cluster.MinLevel}}}
+		d := metadata.Cluster{Version: step.version, Nodes: []metadata.Node{{Release: step.release, FeatureLevel: metadata.MinLevel}}}
 		if got := u.observe(&d, now).Upgraded; got != step.hours*time.Hour {
 			t.Errorf("%s: got %v, want %v", step.name, got, step.hours*time.Hour)
 		}
@@ -65,10 +65,10 @@ func TestDataDirectoryOfAnotherBuild(t *testing.T) {
 }
 
 func TestUpgradedNodeAnnouncesTheLevelOfItsCluster(t *testing.T) {
-	for clusterLevel, want := range map[int]int{0: cluster.MinLevel, 7: cluster.MinLevel, cluster.MinLevel: cluster.MinLevel, engine.FeatureLevel: engine.FeatureLevel} {
+	for clusterLevel, want := range map[int]int{0: metadata.MinLevel, 7: metadata.MinLevel, metadata.MinLevel: metadata.MinLevel, engine.FeatureLevel: engine.FeatureLevel} {
 		m := &Member{FeatureLevel: engine.FeatureLevel}
 		if clusterLevel > 0 {
-			m.joinView.Store(&cluster.View{Level: clusterLevel})
+			m.joinView.Store(&metadata.View{Level: clusterLevel})
 		}
 		if _, got := m.announcedRelease(); got != want {
 			t.Errorf("in a cluster of level %d: got level %d, want %d", clusterLevel, got, want)

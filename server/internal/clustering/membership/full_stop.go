@@ -7,12 +7,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/arch"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
-// Nodes mix only with the previous release, and only from cluster.MinLevel on. An older cluster is upgraded with a full stop:
+// Nodes mix only with the previous release, and only from metadata.MinLevel on. An older cluster is upgraded with a full stop:
 //
 //  1. A node that finds its cluster below that level talks only to its own release, and opens only the meta group.
 //  2. Once such nodes are a quorum of that group, its leader raises all nodes to the level.
@@ -28,22 +28,22 @@ func (m *Member) mayRunPrevious(id string) bool {
 	if m.ClusterID() == "" { // the response to its join tells the level
 		return true
 	}
-	if m.ClusterLevel() != cluster.MinLevel { // a finalized cluster has no unencrypted links
+	if m.ClusterLevel() != metadata.MinLevel { // a finalized cluster has no unencrypted links
 		return false
 	}
 	// Older metadata, which a restarted node replays, lacks the upgrades since.
-	if v := m.View(); v != nil && v.Level >= cluster.MinLevel {
-		if n := v.Node(cluster.NodeID(id)); n != nil {
+	if v := m.View(); v != nil && v.Level >= metadata.MinLevel {
+		if n := v.Node(metadata.NodeID(id)); n != nil {
 			return !n.IsTooOld()
 		}
 	}
 	return true
 }
 
-// AwaitMinLevel returns once the cluster has cluster.MinLevel, and raises it to that if this node leads the meta group. It must be called
+// AwaitMinLevel returns once the cluster has metadata.MinLevel, and raises it to that if this node leads the meta group. It must be called
 // after LoadMetadata. If it has to wait for other nodes, it calls onWait once, with the reason.
 func (m *Member) AwaitMinLevel(ctx context.Context, onWait func(reason string) error) error {
-	if m.ClusterLevel() >= min(cluster.MinLevel, m.FeatureLevel) { // simulations lower the latter
+	if m.ClusterLevel() >= min(metadata.MinLevel, m.FeatureLevel) { // simulations lower the latter
 		return nil
 	}
 	var locating sync.WaitGroup
@@ -56,7 +56,7 @@ func (m *Member) AwaitMinLevel(ctx context.Context, onWait func(reason string) e
 	var warnedAt time.Time
 	for range background.Every(ctx, levelPollInterval, nil) {
 		m.tryRaise(ctx)
-		if m.ClusterLevel() >= cluster.MinLevel {
+		if m.ClusterLevel() >= metadata.MinLevel {
 			m.node.CheckpointMeta() // a restart must not act on the old metadata
 			return nil
 		}
@@ -80,20 +80,20 @@ func (m *Member) tryRaise(ctx context.Context) {
 		return
 	}
 	from := m.ClusterLevel()
-	if from >= cluster.MinLevel {
+	if from >= metadata.MinLevel {
 		return
 	}
 	if err := meta.RaiseToMinLevel(background.Shortly(ctx, 10*time.Second), cmp.Or(m.Origin(), arch.Native)); err != nil {
 		m.log.Debug("cannot raise the cluster's feature level; retrying", "error", err)
 		return
 	}
-	m.log.Info("raised the cluster's feature level; only release "+cluster.PreviousRelease+" and later ones can run it now",
-		"event", "upgrade", "from", from, "level", cluster.MinLevel)
+	m.log.Info("raised the cluster's feature level; only release "+metadata.PreviousRelease+" and later ones can run it now",
+		"event", "upgrade", "from", from, "level", metadata.MinLevel)
 }
 
 // whyBelowMinLevel explains the wait of AwaitMinLevel to an operator.
 func (m *Member) whyBelowMinLevel() string {
 	return fmt.Sprintf("the cluster is not known to have feature level %d, so this node works only with release %s. "+
 		"Either start the other nodes with that release too, or return to %s and run larder cluster finalize once all nodes have it",
-		cluster.MinLevel, m.release, cluster.PreviousRelease)
+		metadata.MinLevel, m.release, metadata.PreviousRelease)
 }

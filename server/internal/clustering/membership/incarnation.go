@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
@@ -20,7 +20,7 @@ import (
 //	refused   A refusal is recorded in the directory, so that a supervisor's retry cannot succeed while the original restarts.
 //
 // The node checks them before it opens a replica, which could vote. In case it reaches no node in time, the meta group's leader
-// checks the first two when the node announces its address (cluster/incarnation.go). cluster-accept-copy lifts the last two.
+// checks the first two when the node announces its address (cluster/control/incarnation.go). cluster-accept-copy lifts the last two.
 
 const (
 	// originalTimeout is how long a starting node waits for an answer at its previous address, which may no longer exist.
@@ -69,22 +69,22 @@ func (m *Member) updateState(change func(*datadir.MemberState)) bool {
 	return err == nil
 }
 
-// copyError is the recorded refusal of a copy. It matches cluster.ErrAlreadyRunning.
+// copyError is the recorded refusal of a copy. It matches metadata.ErrAlreadyRunning.
 type copyError struct{ reason, id string }
 
 func (e copyError) Error() string {
 	return fmt.Sprintf("%s. If the copy must replace the original, stop that for good, and start the copy with cluster-accept-copy %s", e.reason, e.id)
 }
 
-func (copyError) Unwrap() error { return cluster.ErrAlreadyRunning }
+func (copyError) Unwrap() error { return metadata.ErrAlreadyRunning }
 
 // checkRefusal examines the result of announcing this node. If the node must exit as a copy, it records that, and returns the error.
 func (m *Member) checkRefusal(err error) error {
-	if !errors.Is(err, cluster.ErrAlreadyRunning) {
+	if !errors.Is(err, metadata.ErrAlreadyRunning) {
 		return nil
 	}
-	if errors.Is(err, cluster.ErrOutdatedCopy) && m.mayBeOutdated.Load() {
-		m.generation.Store(cluster.AnyGeneration) // only now is it certain that the cluster knows generations
+	if errors.Is(err, metadata.ErrOutdatedCopy) && m.mayBeOutdated.Load() {
+		m.generation.Store(metadata.AnyGeneration) // only now is it certain that the cluster knows generations
 		return nil
 	}
 	e := copyError{err.Error(), m.incarnation[:8]}
@@ -102,7 +102,7 @@ func (m *Member) CheckNotCopy(ctx context.Context) error {
 	}
 	p, err := m.Client.Ping(background.Shortly(ctx, originalTimeout), address)
 	if err == nil && string(p.Node) == m.ID.Node && p.Incarnation != m.incarnation {
-		return m.checkRefusal(cluster.AlreadyRunning(p.Node, address))
+		return m.checkRefusal(metadata.AlreadyRunning(p.Node, address))
 	}
 	if address == m.At.Peer {
 		return nil
@@ -118,7 +118,7 @@ func (m *Member) offerAddress(ctx context.Context) error {
 	peers := m.KnownAddresses()
 	for _, address := range peers[:min(len(peers), probesPerRound)] {
 		calls.Go(func() {
-			if _, err := m.Client.Join(ctx, address, m.ID.Cluster, m.Self()); err == nil || errors.Is(err, cluster.ErrRefused) {
+			if _, err := m.Client.Join(ctx, address, m.ID.Cluster, m.Self()); err == nil || errors.Is(err, metadata.ErrRefused) {
 				finish(errors.Unwrap(err)) // the member's own message
 			}
 		})
@@ -138,7 +138,7 @@ func (m *Member) claimIdentity(ctx context.Context) {
 		}
 		// announce may have relied on old metadata, in which no copy had taken this node's place yet.
 		v, err := m.Meta.Load().Latest(ctx)
-		if err == nil && v.Address(cluster.NodeID(m.ID.Node)) == m.At.Peer {
+		if err == nil && v.Address(metadata.NodeID(m.ID.Node)) == m.At.Peer {
 			m.raiseGeneration(v)
 			m.announce(ctx)
 			return
@@ -148,8 +148,8 @@ func (m *Member) claimIdentity(ctx context.Context) {
 }
 
 // raiseGeneration records that the cluster has accepted this start. v is current, and lists the node.
-func (m *Member) raiseGeneration(v *cluster.View) {
-	before, recorded := m.state.Load(), v.Node(cluster.NodeID(m.ID.Node)).Generation
+func (m *Member) raiseGeneration(v *metadata.View) {
+	before, recorded := m.state.Load(), v.Node(metadata.NodeID(m.ID.Node)).Generation
 	m.compareGeneration(recorded)
 	next := max(before.Generation, recorded)
 	if len(v.Metadata.Nodes) > 1 {

@@ -3,7 +3,8 @@ package membership
 import (
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -22,10 +23,10 @@ func (m *Member) CountReplicas(shard uint32, committed uint64) (f ReplicaFigures
 		return f
 	}
 	s := v.Shard(shard)
-	silent, readers, followers := m.unresponsiveFilter(), v.Metadata.Readers(s), sh.Group.Followers()
+	silent, readers, followers := m.unresponsiveFilter(), plan.Readers(v.Metadata, s), sh.Group.Followers()
 	f.ReadersWanted = v.Metadata.ReadReplicas
 	for _, id := range s.Replicas {
-		at := slices.IndexFunc(followers, func(r raftfsm.Follower) bool { return cluster.NodeID(r.ID) == id })
+		at := slices.IndexFunc(followers, func(r raftfsm.Follower) bool { return metadata.NodeID(r.ID) == id })
 		switch {
 		case !slices.Contains(readers, id):
 			if silent(id) {
@@ -44,7 +45,7 @@ func (m *Member) CountReplicas(shard uint32, committed uint64) (f ReplicaFigures
 
 // DocumentFigures holds the INFO metrics about the cluster metadata.
 type DocumentFigures struct {
-	cluster.Imbalance
+	plan.Imbalance
 	Bytes   int // encoded size; cluster.MaxDocument is the limit
 	version uint64
 }
@@ -53,13 +54,13 @@ type DocumentFigures struct {
 func (m *Member) DocumentFigures() DocumentFigures {
 	v := m.View()
 	if v == nil {
-		return DocumentFigures{Imbalance: cluster.Imbalance{Replicas: 1, Slots: 1}}
+		return DocumentFigures{Imbalance: plan.Imbalance{Replicas: 1, Slots: 1}}
 	}
 	if f := m.documentFigures.Load(); f != nil && f.version == v.Metadata.Version {
 		return *f
 	}
 	encoded, _ := v.Metadata.Encode() // it was stored, so it can be encoded
-	f := DocumentFigures{Imbalance: v.Metadata.Imbalance(), Bytes: len(encoded), version: v.Metadata.Version}
+	f := DocumentFigures{Imbalance: plan.ImbalanceOf(v.Metadata), Bytes: len(encoded), version: v.Metadata.Version}
 	m.documentFigures.Store(&f)
 	return f
 }

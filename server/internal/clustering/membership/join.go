@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/certs"
@@ -61,7 +61,7 @@ func (m *Member) join(ctx context.Context, v *config.Values) error {
 		if err == nil {
 			m.ID.Cluster, m.ID.Seed, m.ID.Backs = d.ClusterID, d.Seed, "" // ID.Node is left alone: the endpoint reads it
 			m.clusterID.Store(&d.ClusterID)
-			view := cluster.NewView(&d)
+			view := metadata.NewView(&d)
 			m.joinView.Store(view)
 			m.ID.Members = slices.Sorted(maps.Values(m.peersIn(view)))
 			m.log.Info("joined the cluster", "cluster", d.ClusterID, "node", m.ID.Node, "nodes", len(d.Nodes))
@@ -70,7 +70,7 @@ func (m *Member) join(ctx context.Context, v *config.Values) error {
 		if errors.Is(err, peer.ErrSecret) {
 			secretFailures++ // a member that is shutting down can briefly cause this error too
 		}
-		if errors.Is(err, cluster.ErrRefused) || errors.Is(err, peer.ErrVersion) || errors.Is(err, peer.ErrOtherCluster) || secretFailures == maxSecretFailures {
+		if errors.Is(err, metadata.ErrRefused) || errors.Is(err, peer.ErrVersion) || errors.Is(err, peer.ErrOtherCluster) || secretFailures == maxSecretFailures {
 			return fmt.Errorf("cannot join the cluster of %s: %w", member, err)
 		}
 		if err.Error() != lastErr || time.Since(warned) > background.SlowInterval {
@@ -87,7 +87,7 @@ func (m *Member) join(ctx context.Context, v *config.Values) error {
 
 // joinOnce makes one attempt to join through a member, and returns the cluster metadata. member is a client address from
 // cluster-join, or the cluster address of a caller.
-func (m *Member) joinOnce(ctx context.Context, v *config.Values, member string) (cluster.Document, error) {
+func (m *Member) joinOnce(ctx context.Context, v *config.Values, member string) (metadata.Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	if !m.start.facts.Joins {
@@ -100,23 +100,23 @@ func (m *Member) joinOnce(ctx context.Context, v *config.Values, member string) 
 	}
 	own, err := certs.AsClient(v.TLS)
 	if err != nil {
-		return cluster.Document{}, err
+		return metadata.Cluster{}, err
 	}
 	address, _, err := Where(ctx, m.directNetwork(), member, own...)
 	if err == nil && address == "" {
 		err = errors.New("it has no cluster port: set the same cluster-secret on it as on this node")
 	}
 	if err != nil {
-		return cluster.Document{}, err
+		return metadata.Cluster{}, err
 	}
 	return m.requestJoin(ctx, address)
 }
 
 // requestJoin asks the member at a cluster address to admit this node. The request has no field that an older cluster could not
 // store, because the cluster's feature level is not known yet. announce completes the entry.
-func (m *Member) requestJoin(ctx context.Context, address string) (cluster.Document, error) {
+func (m *Member) requestJoin(ctx context.Context, address string) (metadata.Cluster, error) {
 	self := m.Self()
-	self.Directives, self.External = "", cluster.ExternalAddress{}
+	self.Directives, self.External = "", metadata.ExternalAddress{}
 	return m.Client.Join(ctx, address, "", self)
 }
 
@@ -141,8 +141,8 @@ func (m *Member) announce(ctx context.Context) bool {
 					return true
 				}
 			}
-			_, err := meta.Do(background.Shortly(ctx, 10*time.Second), cluster.Join{ClusterID: m.ID.Cluster, Node: self})
-			if errors.Is(err, cluster.ErrRemoved) {
+			_, err := meta.Do(background.Shortly(ctx, 10*time.Second), metadata.Join{ClusterID: m.ID.Cluster, Node: self})
+			if errors.Is(err, metadata.ErrRemoved) {
 				m.exitRemoved(err)
 				return false
 			}
@@ -150,12 +150,12 @@ func (m *Member) announce(ctx context.Context) bool {
 				m.node.Fatal(err)
 				return false
 			}
-			if errors.Is(err, cluster.ErrRefused) && err.Error() != lastErr {
+			if errors.Is(err, metadata.ErrRefused) && err.Error() != lastErr {
 				lastErr = err.Error()
 				m.log.Error("the cluster refuses this node's addresses or release; retrying", "error", err)
 			}
 		}
-		isCurrent := func(v *cluster.View) bool { return v.Node(self.ID) != nil && *v.Node(self.ID) == self }
+		isCurrent := func(v *metadata.View) bool { return v.Node(self.ID) != nil && *v.Node(self.ID) == self }
 		if _, err := meta.Wait(background.Shortly(ctx, joinRetryDelay), isCurrent); errors.Is(err, raftfsm.ErrClosed) {
 			return false
 		}
@@ -166,7 +166,7 @@ func (m *Member) announce(ctx context.Context) bool {
 // isIncomplete reports whether a node's entry lacks what it has announced, or could announce now. Another member may have taken
 // one of its addresses while it was unreachable, and requestJoin omits some fields. CONFIG SET changes the
 // external address.
-func isIncomplete(entry *cluster.Node, self cluster.Node) bool {
+func isIncomplete(entry *metadata.Node, self metadata.Node) bool {
 	lostAddress := entry.HasVacatedAddress() && (entry.Client != self.Client || entry.Peer != self.Peer)
 	return lostAddress || entry.External != self.External || self.Directives != "" && entry.Directives != self.Directives
 }
@@ -175,8 +175,8 @@ func isIncomplete(entry *cluster.Node, self cluster.Node) bool {
 func (m *Member) keepAnnounced(ctx context.Context) {
 	meta, reconfigured := m.Meta.Load(), make(chan struct{}, 1)
 	m.config.OnSet(func(*config.Values) { background.Signal(reconfigured) }, externalDirectives...)
-	needsAnnouncement := func(v *cluster.View) bool {
-		entry := v.Node(cluster.NodeID(m.ID.Node))
+	needsAnnouncement := func(v *metadata.View) bool {
+		entry := v.Node(metadata.NodeID(m.ID.Node))
 		return entry != nil && isIncomplete(entry, m.Self())
 	}
 	for {

@@ -6,7 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
@@ -20,14 +22,14 @@ const unresponsiveAfter = 2 * time.Second
 const livenessPollInterval = time.Second
 
 // unresponsiveFilter returns a predicate that reports whether a node is in the current list of unresponsive nodes.
-func (m *Member) unresponsiveFilter() func(cluster.NodeID) bool {
+func (m *Member) unresponsiveFilter() func(metadata.NodeID) bool {
 	list := m.unresponsiveNodes()
-	return func(id cluster.NodeID) bool { return slices.Contains(list, id) }
+	return func(id metadata.NodeID) bool { return slices.Contains(list, id) }
 }
 
 // unresponsiveNodes returns the nodes that are unresponsive as far as this node knows. The caller must not modify the
 // list.
-func (m *Member) unresponsiveNodes() []cluster.NodeID {
+func (m *Member) unresponsiveNodes() []metadata.NodeID {
 	list, leads := m.unresponsiveFollowers()
 	if asked := m.lastUnresponsive.Load(); !leads && asked != nil {
 		return *asked
@@ -36,18 +38,18 @@ func (m *Member) unresponsiveNodes() []cluster.NodeID {
 }
 
 // Unresponsive returns the nodes that clients see flagged as failed. The caller must not modify the list.
-func (m *Member) Unresponsive() []cluster.NodeID { return m.unresponsiveNodes() }
+func (m *Member) Unresponsive() []metadata.NodeID { return m.unresponsiveNodes() }
 
 // unresponsiveFollowers returns the unresponsive followers of the meta group. leads is false if this node is not its
 // leader.
-func (m *Member) unresponsiveFollowers() (list []cluster.NodeID, leads bool) {
+func (m *Member) unresponsiveFollowers() (list []metadata.NodeID, leads bool) {
 	group := m.metaGroup.Load()
 	if group == nil || !group.CanRead() {
 		return nil, false
 	}
 	for _, f := range group.Followers() {
 		if f.Silent >= unresponsiveAfter {
-			list = append(list, cluster.NodeID(f.ID))
+			list = append(list, metadata.NodeID(f.ID))
 		}
 	}
 	return list, true
@@ -69,13 +71,13 @@ func (m *Member) refreshUnresponsive(ctx context.Context) {
 
 // queryUnresponsive gets the unresponsive nodes, and the backup status, from the meta group's leader. If the leader is
 // unreachable, it probes nodes directly. On the leader itself it returns nil.
-func (m *Member) queryUnresponsive(ctx context.Context) []cluster.NodeID {
+func (m *Member) queryUnresponsive(ctx context.Context) []metadata.NodeID {
 	v := m.View()
 	if _, leads := m.unresponsiveFollowers(); leads || v == nil {
 		return nil
 	}
 	_, id := m.metaGroup.Load().Leader()
-	if leader := cluster.NodeID(id); leader != "" && string(leader) != m.ID.Node {
+	if leader := metadata.NodeID(id); leader != "" && string(leader) != m.ID.Node {
 		if p, ok := m.ping(ctx, v, leader); ok && p.Leads {
 			m.node.SetBackupStatus(p.Backups)
 			return p.Silent
@@ -85,7 +87,7 @@ func (m *Member) queryUnresponsive(ctx context.Context) []cluster.NodeID {
 }
 
 // ping exchanges shared settings with a node. It returns the reply, and whether the expected node answered in time.
-func (m *Member) ping(ctx context.Context, v *cluster.View, id cluster.NodeID) (cluster.Pong, bool) {
+func (m *Member) ping(ctx context.Context, v *metadata.View, id metadata.NodeID) (control.Pong, bool) {
 	ctx, cancel := context.WithTimeout(ctx, unresponsiveAfter)
 	defer cancel()
 	p, err := m.exchangeSettings(ctx, v.Address(id))
@@ -98,9 +100,9 @@ const probesPerRound = 8
 
 // probeNodes pings the next probesPerRound nodes in round-robin order, and returns all unresponsive nodes. The nodes
 // that it does not ping keep their previous status.
-func (m *Member) probeNodes(ctx context.Context, v *cluster.View) (silent []cluster.NodeID) {
+func (m *Member) probeNodes(ctx context.Context, v *metadata.View) (silent []metadata.NodeID) {
 	wasSilent, nodes := m.unresponsiveFilter(), v.Metadata.Nodes
-	self := slices.IndexFunc(nodes, func(n cluster.Node) bool { return string(n.ID) == m.ID.Node })
+	self := slices.IndexFunc(nodes, func(n metadata.Node) bool { return string(n.ID) == m.ID.Node })
 	first := self + 1 + m.probeOffset // each node starts at a different offset
 	m.probeOffset = (m.probeOffset + probesPerRound) % len(nodes)
 	isSilent := make([]bool, len(nodes))
@@ -131,10 +133,10 @@ const statusTimeout = 5 * time.Second
 
 // CollectStatuses requests the status of all other nodes concurrently, and returns the replies that arrive within
 // statusTimeout and before ctx ends.
-func (m *Member) CollectStatuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {
+func (m *Member) CollectStatuses(ctx context.Context, v *metadata.View) []status.NodeStatus {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	answers := make([]cluster.NodeStatus, len(v.Metadata.Nodes))
+	answers := make([]status.NodeStatus, len(v.Metadata.Nodes))
 	var calls sync.WaitGroup
 	for i, n := range v.Metadata.Nodes {
 		if string(n.ID) == m.ID.Node {
@@ -147,5 +149,5 @@ func (m *Member) CollectStatuses(ctx context.Context, v *cluster.View) []cluster
 		})
 	}
 	calls.Wait()
-	return slices.DeleteFunc(answers, func(s cluster.NodeStatus) bool { return s.Node == "" })
+	return slices.DeleteFunc(answers, func(s status.NodeStatus) bool { return s.Node == "" })
 }

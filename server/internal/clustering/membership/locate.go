@@ -9,7 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
@@ -40,7 +41,7 @@ func (m *Member) locatePeers(ctx context.Context) {
 		}
 		responses := m.findMembers(ctx, round)
 		round++
-		i := slices.IndexFunc(responses, func(r cluster.Introduction) bool { return r.HasLeader })
+		i := slices.IndexFunc(responses, func(r control.Introduction) bool { return r.HasLeader })
 		if i < 0 || m.hasMetaLeader() {
 			continue
 		}
@@ -51,7 +52,7 @@ func (m *Member) locatePeers(ctx context.Context) {
 }
 
 // findMembers introduces this node to a bounded number of others, and returns their responses. Successive rounds choose other nodes.
-func (m *Member) findMembers(ctx context.Context, round int) []cluster.Introduction {
+func (m *Member) findMembers(ctx context.Context, round int) []control.Introduction {
 	known := m.KnownAddresses()
 	if len(known) == 0 { // a single node belongs to no other cluster that cluster-join may name
 		return nil
@@ -73,25 +74,25 @@ func (m *Member) findMembers(ctx context.Context, round int) []cluster.Introduct
 }
 
 // introduceAt introduces this node at cluster addresses, and returns the responses. A response is zero if its call has failed.
-func (m *Member) introduceAt(ctx context.Context, addresses []string) []cluster.Introduction {
+func (m *Member) introduceAt(ctx context.Context, addresses []string) []control.Introduction {
 	slices.Sort(addresses)
 	addresses = slices.DeleteFunc(slices.Compact(addresses), func(address string) bool { return address == "" || address == m.At.Peer })
-	return concurrently(addresses, func(address string) cluster.Introduction {
-		r, err := cluster.IntroduceRoute.Call(background.Shortly(ctx, introductionTimeout), m.Client, address, m.presence())
+	return concurrently(addresses, func(address string) control.Introduction {
+		r, err := control.IntroduceRoute.Call(background.Shortly(ctx, introductionTimeout), m.Client, address, m.presence())
 		if err != nil || !m.admit(ctx, r.Presence) {
-			return cluster.Introduction{}
+			return control.Introduction{}
 		}
 		return r
 	})
 }
 
-// handleIntroduction implements cluster.ControlOptions.Introduce. It also answers a copy, which then learns of its refusal from a Join.
-func (m *Member) handleIntroduction(ctx context.Context, p cluster.Presence) cluster.Introduction {
+// handleIntroduction implements control.Options.Introduce. It also answers a copy, which then learns of its refusal from a Join.
+func (m *Member) handleIntroduction(ctx context.Context, p control.Presence) control.Introduction {
 	m.admit(ctx, p)
-	r := cluster.Introduction{Presence: m.presence(), HasLeader: m.hasMetaLeader(), Voters: map[cluster.NodeID]string{}}
+	r := control.Introduction{Presence: m.presence(), HasLeader: m.hasMetaLeader(), Voters: map[metadata.NodeID]string{}}
 	if group := m.metaGroup.Load(); group != nil {
 		for _, s := range group.LoggedServers() {
-			if id := cluster.NodeID(s.ID); s.Suffrage == raft.Voter && id != r.Presence.Node {
+			if id := metadata.NodeID(s.ID); s.Suffrage == raft.Voter && id != r.Presence.Node {
 				r.Voters[id] = m.PeerAddress(id)
 			}
 		}

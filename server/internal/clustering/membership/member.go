@@ -35,7 +35,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm"
@@ -60,13 +62,13 @@ type Node interface {
 	CheckpointMeta() bool
 	// NewTask returns a task of the node's scheduler.
 	NewTask(work.Kind) *work.Task
-	// ArchiveShard is cluster.ControlOptions.Archive.
-	ArchiveShard(ctx context.Context, id uint32) (cluster.ArchiveProgress, error)
+	// ArchiveShard is control.Options.Archive.
+	ArchiveShard(ctx context.Context, id uint32) (control.ArchiveProgress, error)
 	// SetBackupStatus receives the backup status of the meta group's leader.
-	SetBackupStatus(*cluster.BackupStatus)
+	SetBackupStatus(*status.BackupStatus)
 	// Restore closes the node's files, and restores the backup that restore-from names. It returns the identity of the
 	// new cluster's first node.
-	Restore(ctx context.Context, id datadir.Identity, self cluster.Node) (datadir.Identity, error)
+	Restore(ctx context.Context, id datadir.Identity, self metadata.Node) (datadir.Identity, error)
 	// CloseFiles and OpenFiles close and open the files of the data directory, while no shard is open.
 	CloseFiles() error
 	OpenFiles() error
@@ -97,9 +99,9 @@ type Shard struct {
 type Member struct {
 	ID       datadir.Identity
 	At       Addresses
-	Meta     atomic.Pointer[cluster.Meta]
+	Meta     atomic.Pointer[control.Meta]
 	Endpoint *peer.Endpoint  // the cluster port; nil if it is closed
-	Client   *cluster.Client // calls the control API of other nodes
+	Client   *control.Client // calls the control API of other nodes
 	// FeatureLevel is the highest level that the node supports. Simulations lower it before Prepare.
 	FeatureLevel int
 	// HasNewSecret means that no other cluster can know the node's secret, so that it need not listen for one.
@@ -111,8 +113,8 @@ type Member struct {
 	network peer.Network // nil for the OS network
 	release string
 
-	incarnation   string                              // see cluster.Pong
-	generation    atomic.Int64                        // see cluster.Node
+	incarnation   string                              // see control.Pong
+	generation    atomic.Int64                        // see metadata.Node
 	mayBeOutdated atomic.Bool                         // the generation is unknown, or an operator has accepted this copy
 	state         atomic.Pointer[datadir.MemberState] // as it is in the data directory
 	savingState   lock.Leaf
@@ -130,10 +132,10 @@ type Member struct {
 	isNew     bool                   // the node has to create or join a cluster in this start
 	clusterID atomic.Pointer[string] // copy of ID.Cluster for concurrent readers
 	metaGroup atomic.Pointer[raftfsm.Group]
-	joinView  atomic.Pointer[cluster.View] // metadata received when the node joined; nil if it did not join in this run
+	joinView  atomic.Pointer[metadata.View] // metadata received when the node joined; nil if it did not join in this run
 
-	lastUnresponsive atomic.Pointer[[]cluster.NodeID] // result of the last liveness poll (liveness.go)
-	probeOffset      int                              // round-robin position of probeNodes; only watchLiveness uses it
+	lastUnresponsive atomic.Pointer[[]metadata.NodeID] // result of the last liveness poll (liveness.go)
+	probeOffset      int                               // round-robin position of probeNodes; only watchLiveness uses it
 	lastMap          atomic.Pointer[cachedMap]
 	documentFigures  atomic.Pointer[DocumentFigures]          // cached result of DocumentFigures
 	onSettings       atomic.Pointer[func(passwords [][]byte)] // the callback of FollowSettings
@@ -200,7 +202,7 @@ func (m *Member) Listen(v *config.Values, certificates *certs.Settings) error {
 			return err
 		}
 	}
-	m.Client = cluster.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
+	m.Client = control.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
 		if m.Endpoint == nil {
 			return nil, errors.New("this node has no cluster port")
 		}
@@ -221,9 +223,9 @@ func splitBinds(list []string) (hosts []string, port int) {
 }
 
 // ControlOptions returns the parts of the control API that the Member implements.
-func (m *Member) ControlOptions() cluster.ControlOptions {
-	return cluster.ControlOptions{
-		Self: cluster.NodeID(m.ID.Node), Incarnation: m.incarnation, Meta: m.metaForPeers, Log: m.LocalLog, Drives: m.MigrationStatus, Silent: m.unresponsiveFollowers,
+func (m *Member) ControlOptions() control.Options {
+	return control.Options{
+		Self: metadata.NodeID(m.ID.Node), Incarnation: m.incarnation, Meta: m.metaForPeers, Log: m.LocalLog, Drives: m.MigrationStatus, Silent: m.unresponsiveFollowers,
 		Hear: m.mergeSettings, Meet: m.handleMeet, TakeSettings: m.loadLatestSettings, SyncLog: m.syncLog, UpgradeWindow: m.UpgradeWindow,
 		ClientAddress: m.At.Client, Introduce: m.handleIntroduction, AdmitCaller: m.admitCaller, Directives: m.Directives,
 		Progressed: m.notePeerProgress,
@@ -261,7 +263,7 @@ func (m *Member) CloseClient() {
 }
 
 // Self returns the entry that this node should have in the cluster metadata.
-func (m *Member) Self() cluster.Node {
+func (m *Member) Self() metadata.Node {
 	v := m.config.Load()
 	peerAddress := m.At.Peer
 	if peerAddress == "" {
@@ -269,10 +271,10 @@ func (m *Member) Self() cluster.Node {
 	}
 	admin := m.At.Admin
 	release, level := m.announcedRelease()
-	return cluster.Node{
-		ID: cluster.NodeID(m.ID.Node), Client: m.At.Client, Secure: m.At.secure, Peer: peerAddress, Admin: admin, Zone: v.Cluster.Zone, ReadsOnly: v.Cluster.ReadReplicaNode,
-		Release: release, FeatureLevel: level, State: cluster.NodeUp, Generation: m.generation.Load(),
-		Directives: cluster.EncodeDirectives(m.Directives()), External: externalAddress(v),
+	return metadata.Node{
+		ID: metadata.NodeID(m.ID.Node), Client: m.At.Client, Secure: m.At.secure, Peer: peerAddress, Admin: admin, Zone: v.Cluster.Zone, ReadsOnly: v.Cluster.ReadReplicaNode,
+		Release: release, FeatureLevel: level, State: metadata.NodeUp, Generation: m.generation.Load(),
+		Directives: metadata.EncodeDirectives(m.Directives()), External: externalAddress(v),
 	}
 }
 

@@ -6,7 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/arch"
@@ -20,10 +21,10 @@ import (
 const metadataTimeout = 3 * time.Second
 
 // OpenMeta sets Meta, given this node's replica of the meta group.
-func (m *Member) OpenMeta(group *raftfsm.Group, e *engine.Engine) (*cluster.Meta, error) {
+func (m *Member) OpenMeta(group *raftfsm.Group, e *engine.Engine) (*control.Meta, error) {
 	m.metaGroup.Store(group)
-	meta, err := cluster.OpenMeta(cluster.MetaOptions{
-		Self: cluster.NodeID(m.ID.Node), Group: group, Engine: e, Client: m.Client, Addresses: m, Loop: metaLoop, Logger: m.log,
+	meta, err := control.OpenMeta(control.MetaOptions{
+		Self: metadata.NodeID(m.ID.Node), Group: group, Engine: e, Client: m.Client, Addresses: m, Loop: metaLoop, Logger: m.log,
 	})
 	if err != nil {
 		return nil, err
@@ -45,7 +46,7 @@ func (m *Member) LoadMetadata(ctx context.Context, v *config.Values, group *raft
 	}
 	if !group.IsSoleVoter() { // the other members supply the updates that this node has missed
 		if m.joinView.Load() == nil {
-			_, _ = meta.Wait(background.Shortly(ctx, metadataTimeout), func(*cluster.View) bool { return true }) // serve even after a timeout
+			_, _ = meta.Wait(background.Shortly(ctx, metadataTimeout), func(*metadata.View) bool { return true }) // serve even after a timeout
 		}
 		return nil
 	}
@@ -55,36 +56,36 @@ func (m *Member) LoadMetadata(ctx context.Context, v *config.Values, group *raft
 	if err := meta.Refresh(); err != nil { // the view may date from the middle of the replay
 		return err
 	}
-	if _, err := meta.Wait(background.Shortly(ctx, 20*time.Millisecond), func(*cluster.View) bool { return true }); err == nil {
+	if _, err := meta.Wait(background.Shortly(ctx, 20*time.Millisecond), func(*metadata.View) bool { return true }); err == nil {
 		return nil // the metadata was in the log
 	}
 	if !m.ID.Founder {
 		return nil // the metadata will arrive shortly
 	}
-	d, err := cluster.Found(m.ID.Cluster, m.ID.Seed, m.selfAsFounder(), v.Cluster.Shards, v.Cluster.Replicas)
+	d, err := metadata.Found(m.ID.Cluster, m.ID.Seed, m.selfAsFounder(), v.Cluster.Shards, v.Cluster.Replicas)
 	if err != nil {
 		return err
 	}
 	d.FinalizedOn = arch.Native
 	if v.Cluster.ReadReplicas > 0 {
-		if d, err = (cluster.SetReadReplicas{Replicas: v.Cluster.ReadReplicas}).Apply(d); err != nil {
+		if d, err = (metadata.SetReadReplicas{Replicas: v.Cluster.ReadReplicas}).Apply(d); err != nil {
 			return fmt.Errorf("read-replicas: %w", err)
 		}
 	}
 	if v.Cluster.AutoBalance && v.Backup.FollowFrom == "" {
-		if d, err = (cluster.SetAutoBalance{Mode: "on"}).Apply(d); err != nil {
+		if d, err = (metadata.SetAutoBalance{Mode: "on"}).Apply(d); err != nil {
 			return fmt.Errorf("auto-balance: %w", err)
 		}
 	}
-	if err := meta.Found(ctx, d); err != nil && !errors.Is(err, cluster.ErrRefused) {
+	if err := meta.Found(ctx, d); err != nil && !errors.Is(err, metadata.ErrRefused) {
 		return fmt.Errorf("cannot bootstrap the cluster: %w", err)
 	}
-	_, err = meta.Wait(ctx, func(*cluster.View) bool { return true })
+	_, err = meta.Wait(ctx, func(*metadata.View) bool { return true })
 	return err
 }
 
-// metadataObserver implements keyspace.Observer. It notifies cluster.Meta when a key of the meta group changes.
-type metadataObserver struct{ meta *cluster.Meta }
+// metadataObserver implements keyspace.Observer. It notifies control.Meta when a key of the meta group changes.
+type metadataObserver struct{ meta *control.Meta }
 
 func (c metadataObserver) Touched(int, []byte)              { c.meta.Poke() }
 func (c metadataObserver) Reaped(int, []byte)               {}
@@ -93,7 +94,7 @@ func (c metadataObserver) Swapping(int, int, keyspace.Look) {}
 
 // View returns this node's copy of the cluster metadata, or nil if it has none yet. Its version never falls while the node runs. A node
 // that has just joined replays older versions, which may lack the password, so it uses the reply to its join until it has caught up.
-func (m *Member) View() *cluster.View {
+func (m *Member) View() *metadata.View {
 	joined := m.joinView.Load()
 	if meta := m.Meta.Load(); meta != nil {
 		if v := meta.View(); v != nil && (joined == nil || v.Metadata.Version >= joined.Metadata.Version) {

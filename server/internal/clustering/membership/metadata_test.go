@@ -6,7 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
@@ -14,7 +15,7 @@ import (
 
 // replayingStore is a cluster.DocumentStore that has one document in any version.
 type replayingStore struct {
-	md      cluster.Document
+	md      metadata.Cluster
 	version atomic.Uint64
 }
 
@@ -31,20 +32,20 @@ func (s *replayingStore) Detached(_ *command.Command, _ int, _ [][]byte, _ int64
 
 func TestViewOfAJoinedNodeNeverGoesBack(t *testing.T) {
 	const joinedAt = 3
-	self := cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: engine.FeatureLevel}
-	d, err := cluster.Found(strings.Repeat("c", 40), 1, self, 1, 3)
+	self := metadata.Node{ID: metadata.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: engine.FeatureLevel}
+	d, err := metadata.Found(strings.Repeat("c", 40), 1, self, 1, 3)
 	if err != nil {
 		t.Fatal(err)
 	}
 	d.Version = joinedAt
 	store := &replayingStore{md: d}
-	meta, err := cluster.OpenMeta(cluster.MetaOptions{Self: self.ID, Group: struct{ cluster.MetaPort }{}, Engine: store, Client: &cluster.Client{}})
+	meta, err := control.OpenMeta(control.MetaOptions{Self: self.ID, Group: struct{ control.MetaPort }{}, Engine: store, Client: &control.Client{}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer meta.Close()
 	m := &Member{}
-	m.joinView.Store(cluster.NewView(&d))
+	m.joinView.Store(metadata.NewView(&d))
 	m.Meta.Store(meta)
 	for range joinedAt + 1 {
 		replayed := store.version.Add(1)

@@ -11,13 +11,16 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/agent"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/work"
 )
 
-// The leader of a migration's source shard drives the migration (cluster/migrate.go). Leadership can change, so every
+// The leader of a migration's source shard drives the migration (cluster/agent/migrate.go). Leadership can change, so every
 // node watches the cluster metadata and resumes the migrations out of the shards that it leads.
 
 const (
@@ -35,7 +38,7 @@ type migrations struct {
 	mu struct {
 		lock.Leaf
 		// by migration ID
-		drivers map[uint64]*cluster.Migrator
+		drivers map[uint64]*agent.Migrator
 		// how many of them were started in the copying state
 		copying int
 		// by migration ID
@@ -62,7 +65,7 @@ func (m *Member) driveMigrations(ctx context.Context) {
 }
 
 // startDrivers starts a driver for each migration whose source this node leads and that has none yet.
-func (g *migrations) startDrivers(ctx context.Context, v *cluster.View) {
+func (g *migrations) startDrivers(ctx context.Context, v *metadata.View) {
 	g.forgetFinished(v)
 	for i := range v.Metadata.Migrations {
 		one := &v.Metadata.Migrations[i]
@@ -87,7 +90,7 @@ func (g *migrations) startDrivers(ctx context.Context, v *cluster.View) {
 }
 
 // forgetFinished drops the retry state of migrations that are no longer in the metadata.
-func (g *migrations) forgetFinished(v *cluster.View) {
+func (g *migrations) forgetFinished(v *metadata.View) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for id := range g.mu.stopped {
@@ -99,24 +102,24 @@ func (g *migrations) forgetFinished(v *cluster.View) {
 
 // newDriver creates and registers a migration's driver. It returns nil if the migration already has one, is paused or
 // waiting for a retry, or would exceed maxConcurrentCopies.
-func (g *migrations) newDriver(sh *Shard, one *cluster.Migration) *cluster.Migrator {
+func (g *migrations) newDriver(sh *Shard, one *metadata.Migration) *agent.Migrator {
 	term := sh.Group.LeaderTerm()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	copies := one.State == cluster.MigrationCopying
+	copies := one.State == metadata.MigrationCopying
 	r := g.mu.stopped[one.ID]
 	delayed := time.Now().Before(r.until) || r.paused && one.Paused && r.term == term
 	if g.mu.drivers[one.ID] != nil || delayed || copies && g.mu.copying == maxConcurrentCopies {
 		return nil
 	}
 	m := g.member
-	driver := cluster.NewMigrator(cluster.MigratorOptions{
-		Metadata: m.Meta.Load(), Source: cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop},
+	driver := agent.NewMigrator(agent.MigratorOptions{
+		Metadata: m.Meta.Load(), Source: control.GroupLog{Group: sh.Group, Loop: MigrationLoop},
 		ExportIn: sh.Engine.SlotExportIn, Seed: sh.Engine.Keys().Seed, Target: m.LeaderLog, Logger: m.log,
 		Settings: sh.Engine.Keys().DatabaseSettings, Archive: m.archiveOnLeader, ReadAhead: true, Pace: m.node.NewTask(work.Migration).Step,
 	})
 	if g.mu.drivers == nil {
-		g.mu.drivers, g.mu.stopped = map[uint64]*cluster.Migrator{}, map[uint64]pausedMigration{}
+		g.mu.drivers, g.mu.stopped = map[uint64]*agent.Migrator{}, map[uint64]pausedMigration{}
 	}
 	g.mu.drivers[one.ID] = driver
 	if copies {
@@ -126,15 +129,15 @@ func (g *migrations) newDriver(sh *Shard, one *cluster.Migration) *cluster.Migra
 }
 
 // finishDriver unregisters a driver. If the driver failed or was paused, it delays the restart.
-func (g *migrations) finishDriver(begun *cluster.Migration, term uint64, err error) {
+func (g *migrations) finishDriver(begun *metadata.Migration, term uint64, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.mu.drivers, begun.ID)
-	if begun.State == cluster.MigrationCopying {
+	if begun.State == metadata.MigrationCopying {
 		g.mu.copying--
 	}
 	if err != nil {
-		r := pausedMigration{until: time.Now().Add(migrationRetryDelay), paused: errors.Is(err, cluster.ErrPaused), term: term, from: begun.From}
+		r := pausedMigration{until: time.Now().Add(migrationRetryDelay), paused: errors.Is(err, agent.ErrPaused), term: term, from: begun.From}
 		if !r.paused {
 			r.lastErr = strings.ToValidUTF8(err.Error(), "")
 		}
@@ -143,7 +146,7 @@ func (g *migrations) finishDriver(begun *cluster.Migration, term uint64, err err
 }
 
 // runDriver runs a driver until it finishes or this node no longer leads the source shard.
-func (g *migrations) runDriver(ctx context.Context, sh *Shard, driver *cluster.Migrator, id uint64) error {
+func (g *migrations) runDriver(ctx context.Context, sh *Shard, driver *agent.Migrator, id uint64) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	defer context.AfterFunc(sh.Ctx, stop)()
@@ -159,7 +162,7 @@ func (g *migrations) runDriver(ctx context.Context, sh *Shard, driver *cluster.M
 	switch {
 	case err == nil:
 		log.Info("migration finished", "migration", id, "sent_bytes", driver.Sent())
-	case errors.Is(err, cluster.ErrPaused), ctx.Err() != nil:
+	case errors.Is(err, agent.ErrPaused), ctx.Err() != nil:
 	default:
 		log.Warn("a migration step failed; retrying", "error", err)
 	}
@@ -167,39 +170,39 @@ func (g *migrations) runDriver(ctx context.Context, sh *Shard, driver *cluster.M
 }
 
 // MigrationStatus returns the progress and the last error of the migrations that this node drives, by ID.
-func (m *Member) MigrationStatus() map[uint64]cluster.Drive {
+func (m *Member) MigrationStatus() map[uint64]status.Drive {
 	g := &m.migrations
 	g.mu.Lock()
 	driven, stopped := maps.Clone(g.mu.drivers), maps.Clone(g.mu.stopped)
 	g.mu.Unlock()
-	list := make(map[uint64]cluster.Drive, len(driven))
+	list := make(map[uint64]status.Drive, len(driven))
 	for id, r := range stopped {
 		if sh := m.node.Shard(r.from); sh != nil && sh.Group.CanRead() && r.lastErr != "" {
-			list[id] = cluster.Drive{Trouble: r.lastErr}
+			list[id] = status.Drive{Trouble: r.lastErr}
 		}
 	}
 	for id, driver := range driven {
-		list[id] = cluster.Drive{Driven: true, Sent: driver.Sent(), Trouble: cmp.Or(driver.Waits(), list[id].Trouble)}
+		list[id] = status.Drive{Driven: true, Sent: driver.Sent(), Trouble: cmp.Or(driver.Waits(), list[id].Trouble)}
 	}
 	return list
 }
 
 // LeaderLog returns a handle for proposing to a shard, on whichever node leads it.
-func (m *Member) LeaderLog(id uint32) cluster.ShardLog {
-	return cluster.RemoteLog{Shard: id, Client: m.Client, View: m.View, Local: m.LocalLog, Patience: targetLeaderTimeout,
-		Leader: func(id uint32) cluster.NodeID {
+func (m *Member) LeaderLog(id uint32) control.ShardLog {
+	return control.RemoteLog{Shard: id, Client: m.Client, View: m.View, Local: m.LocalLog, Patience: targetLeaderTimeout,
+		Leader: func(id uint32) metadata.NodeID {
 			if sh := m.node.Shard(id); sh != nil {
 				_, leader := sh.Group.Leader()
-				return cluster.NodeID(leader)
+				return metadata.NodeID(leader)
 			}
 			return ""
 		}}
 }
 
-// archiveOnLeader implements cluster.MigratorOptions.Archive. Either all nodes have backup-to, or none.
-func (m *Member) archiveOnLeader(ctx context.Context, shard uint32) (cluster.ArchiveProgress, error) {
+// archiveOnLeader implements agent.MigratorOptions.Archive. Either all nodes have backup-to, or none.
+func (m *Member) archiveOnLeader(ctx context.Context, shard uint32) (control.ArchiveProgress, error) {
 	if v := &m.config.Load().Backup; v.To == "" || v.LogInterval <= 0 {
-		return cluster.ArchiveProgress{}, nil
+		return control.ArchiveProgress{}, nil
 	}
 	if m.Endpoint == nil { // the only node cannot call itself
 		return m.node.ArchiveShard(ctx, shard)
@@ -208,9 +211,9 @@ func (m *Member) archiveOnLeader(ctx context.Context, shard uint32) (cluster.Arc
 }
 
 // LocalLog returns a handle for proposing to a shard if this node leads it, and otherwise nil.
-func (m *Member) LocalLog(id uint32) cluster.ShardLog {
+func (m *Member) LocalLog(id uint32) control.ShardLog {
 	if sh := m.node.Shard(id); sh != nil && sh.Group.State() == raft.Leader {
-		return cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop, Brake: sh.Brake}
+		return control.GroupLog{Group: sh.Group, Loop: MigrationLoop, Brake: sh.Brake}
 	}
 	return nil
 }

@@ -6,7 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // A shard's neighbors are the nodes that hold it together with a shard that this node lacks. This node's own usage does
@@ -14,12 +15,12 @@ import (
 
 // placement is the assignment of shards to nodes in one version of the metadata.
 type placement struct {
-	*cluster.View
-	shardsOn map[cluster.NodeID][]uint32
+	*metadata.View
+	shardsOn map[metadata.NodeID][]uint32
 }
 
-func newPlacement(v *cluster.View) placement {
-	p := placement{v, map[cluster.NodeID][]uint32{}}
+func newPlacement(v *metadata.View) placement {
+	p := placement{v, map[metadata.NodeID][]uint32{}}
 	for _, s := range v.Metadata.Shards {
 		for _, node := range s.Replicas {
 			p.shardsOn[node] = append(p.shardsOn[node], s.ID)
@@ -30,7 +31,7 @@ func newPlacement(v *cluster.View) placement {
 
 // neighbors returns the neighbors of a shard on the node self. A node that only serves reads is none: it may hold any
 // number of shards, and no write depends on it.
-func (p placement) neighbors(self cluster.NodeID, shard uint32) (list []cluster.NodeID) {
+func (p placement) neighbors(self metadata.NodeID, shard uint32) (list []metadata.NodeID) {
 	s := p.Shard(shard)
 	if s == nil {
 		return nil
@@ -45,20 +46,20 @@ func (p placement) neighbors(self cluster.NodeID, shard uint32) (list []cluster.
 }
 
 // isSettled reports whether a node keeps its replica of a shard, and that replica holds only the shard's own keys.
-func (p placement) isSettled(node cluster.NodeID, shard uint32) bool {
+func (p placement) isSettled(node metadata.NodeID, shard uint32) bool {
 	return slices.Contains(p.shardsOn[node], shard) &&
-		!slices.ContainsFunc(p.Metadata.Moves, func(m cluster.Move) bool { return m.Shard == shard && m.To == node }) &&
-		!slices.ContainsFunc(p.Metadata.Migrations, func(m cluster.Migration) bool { return m.From == shard || m.To == shard })
+		!slices.ContainsFunc(p.Metadata.Moves, func(m metadata.Move) bool { return m.Shard == shard && m.To == node }) &&
+		!slices.ContainsFunc(p.Metadata.Migrations, func(m metadata.Migration) bool { return m.From == shard || m.To == shard })
 }
 
 // settledReplicas returns the replicas in a node's report that are settled. It returns none if the node knows of later
 // changes of the metadata.
-func (p placement) settledReplicas(node cluster.NodeID, u cluster.Usage) map[uint32]cluster.ReplicaUsage {
+func (p placement) settledReplicas(node metadata.NodeID, u control.Usage) map[uint32]control.ReplicaUsage {
 	if u.Node != node || u.Version > p.Metadata.Version {
 		return nil
 	}
 	settled := maps.Clone(u.Replicas)
-	maps.DeleteFunc(settled, func(shard uint32, _ cluster.ReplicaUsage) bool { return !p.isSettled(node, shard) })
+	maps.DeleteFunc(settled, func(shard uint32, _ control.ReplicaUsage) bool { return !p.isSettled(node, shard) })
 	return settled
 }
 
@@ -66,7 +67,7 @@ func (p placement) settledReplicas(node cluster.NodeID, u cluster.Usage) map[uin
 func (m *Member) MaxNeighborShards(shard uint32) (count int) {
 	if v := m.View(); v != nil {
 		p := newPlacement(v)
-		for _, node := range p.neighbors(cluster.NodeID(m.ID.Node), shard) {
+		for _, node := range p.neighbors(metadata.NodeID(m.ID.Node), shard) {
 			count = max(count, len(p.shardsOn[node]))
 		}
 	}
@@ -75,23 +76,23 @@ func (m *Member) MaxNeighborShards(shard uint32) (count int) {
 
 // NeighborUsage asks the neighbors of some shards for their usage. For each shard, it returns the reports that arrive before
 // ctx ends and include that shard. They have only settled replicas.
-func (m *Member) NeighborUsage(ctx context.Context, shards []uint32) map[uint32][]cluster.Usage {
+func (m *Member) NeighborUsage(ctx context.Context, shards []uint32) map[uint32][]control.Usage {
 	v := m.View()
 	if v == nil || len(shards) == 0 {
 		return nil
 	}
-	p, self := newPlacement(v), cluster.NodeID(m.ID.Node)
-	reports := map[cluster.NodeID]*cluster.Usage{}
+	p, self := newPlacement(v), metadata.NodeID(m.ID.Node)
+	reports := map[metadata.NodeID]*control.Usage{}
 	var calls sync.WaitGroup
 	for _, shard := range shards {
 		for _, node := range p.neighbors(self, shard) {
 			if reports[node] != nil {
 				continue
 			}
-			report := new(cluster.Usage)
+			report := new(control.Usage)
 			reports[node] = report
 			calls.Go(func() {
-				if u, err := cluster.UsageRoute.Call(ctx, m.Client, v.Address(node), cluster.None{}); err == nil {
+				if u, err := control.UsageRoute.Call(ctx, m.Client, v.Address(node), control.None{}); err == nil {
 					u.Replicas = p.settledReplicas(node, u)
 					*report = u
 				}
@@ -99,7 +100,7 @@ func (m *Member) NeighborUsage(ctx context.Context, shards []uint32) map[uint32]
 		}
 	}
 	calls.Wait()
-	byShard := map[uint32][]cluster.Usage{}
+	byShard := map[uint32][]control.Usage{}
 	for _, shard := range shards {
 		for _, node := range p.neighbors(self, shard) {
 			if _, included := reports[node].Replicas[shard]; included {

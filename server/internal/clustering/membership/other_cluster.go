@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
@@ -126,7 +126,7 @@ func (m *Member) askPeers(ctx context.Context, v *config.Values) {
 		hasCluster bool
 	}
 	answers := concurrently(addresses, func(address string) answer {
-		other, err := cluster.MeetRoute.Call(ctx, m.Client, address, m.bootstrap.greeting(m))
+		other, err := control.MeetRoute.Call(ctx, m.Client, address, m.bootstrap.greeting(m))
 		if err != nil || other.Cluster != "" { // only this node itself answers with a cluster
 			return answer{hasCluster: errors.Is(err, peer.ErrOtherCluster)}
 		}

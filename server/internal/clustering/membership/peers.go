@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/datadir"
@@ -23,8 +23,8 @@ import (
 const savePeersRetryInterval = time.Minute
 
 // peersIn returns the cluster addresses of the other nodes in v.
-func (m *Member) peersIn(v *cluster.View) map[cluster.NodeID]string {
-	peers := map[cluster.NodeID]string{}
+func (m *Member) peersIn(v *metadata.View) map[metadata.NodeID]string {
+	peers := map[metadata.NodeID]string{}
 	for _, n := range v.Metadata.Nodes {
 		if string(n.ID) != m.ID.Node {
 			peers[n.ID] = n.Peer
@@ -34,8 +34,8 @@ func (m *Member) peersIn(v *cluster.View) map[cluster.NodeID]string {
 }
 
 // generationsIn returns the generations of the other nodes in v.
-func (m *Member) generationsIn(v *cluster.View) map[cluster.NodeID]int64 {
-	generations := map[cluster.NodeID]int64{}
+func (m *Member) generationsIn(v *metadata.View) map[metadata.NodeID]int64 {
+	generations := map[metadata.NodeID]int64{}
 	for _, n := range v.Metadata.Nodes {
 		if string(n.ID) != m.ID.Node && n.Generation > 0 {
 			generations[n.ID] = n.Generation
@@ -59,7 +59,7 @@ func (m *Member) savePeers(ctx context.Context) {
 
 // recordOf returns the latest committed cluster address and generation that this node knows of another. The address is "" if it
 // knows none.
-func (m *Member) recordOf(id cluster.NodeID) (address string, generation int64) {
+func (m *Member) recordOf(id metadata.NodeID) (address string, generation int64) {
 	v, saved := m.View(), m.state.Load()
 	if v == nil || saved.PeersVersion > v.Metadata.Version && saved.Peers[id] != "" {
 		return saved.Peers[id], saved.PeerGenerations[id]
@@ -71,7 +71,7 @@ func (m *Member) recordOf(id cluster.NodeID) (address string, generation int64) 
 }
 
 // PeerAddress returns the cluster address at which to dial a node, or "" if only a Raft configuration can have one.
-func (m *Member) PeerAddress(id cluster.NodeID) string {
+func (m *Member) PeerAddress(id metadata.NodeID) string {
 	if s := m.sightings.load()[id]; s.dial {
 		return s.Address
 	}

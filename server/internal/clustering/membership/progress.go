@@ -6,7 +6,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -23,9 +24,9 @@ const stepInterval = 10 * time.Second
 type progressTracker struct {
 	mu struct {
 		lock.Leaf
-		atStart   cluster.Progress // of the data directory
-		reporting cluster.Progress // zero until this process has taken a step
-		peers     map[cluster.NodeID]cluster.Progress
+		atStart   control.Progress // of the data directory
+		reporting control.Progress // zero until this process has taken a step
+		peers     map[metadata.NodeID]control.Progress
 	}
 }
 
@@ -33,8 +34,8 @@ type progressTracker struct {
 func (t *progressTracker) reset(s *datadir.MemberState) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mu.atStart = cluster.Progress{Generation: s.Generation, Steps: s.Steps}
-	t.mu.peers = map[cluster.NodeID]cluster.Progress{}
+	t.mu.atStart = control.Progress{Generation: s.Generation, Steps: s.Steps}
+	t.mu.peers = map[metadata.NodeID]control.Progress{}
 	maps.Copy(t.mu.peers, s.PeerProgress)
 }
 
@@ -51,35 +52,35 @@ func (t *progressTracker) stepsIn(generation int64) int64 {
 }
 
 // of returns the last progress that a peer has reported.
-func (t *progressTracker) of(id cluster.NodeID) cluster.Progress {
+func (t *progressTracker) of(id metadata.NodeID) control.Progress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.mu.peers[id]
 }
 
 // keepOnly forgets all nodes but the members, and returns a copy of the rest.
-func (t *progressTracker) keepOnly(members map[cluster.NodeID]string) map[cluster.NodeID]cluster.Progress {
+func (t *progressTracker) keepOnly(members map[metadata.NodeID]string) map[metadata.NodeID]control.Progress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.mu.peers, func(id cluster.NodeID, _ cluster.Progress) bool { return members[id] == "" })
+	maps.DeleteFunc(t.mu.peers, func(id metadata.NodeID, _ control.Progress) bool { return members[id] == "" })
 	return maps.Clone(t.mu.peers)
 }
 
-func (t *progressTracker) report(p cluster.Progress) {
+func (t *progressTracker) report(p control.Progress) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mu.reporting = p
 }
 
-// reportedProgress implements cluster.Client.Progress.
-func (m *Member) reportedProgress() cluster.Progress {
+// reportedProgress implements control.Client.Progress.
+func (m *Member) reportedProgress() control.Progress {
 	m.progress.mu.Lock()
 	defer m.progress.mu.Unlock()
 	return m.progress.mu.reporting
 }
 
-// notePeerProgress implements cluster.ControlOptions.Progressed.
-func (m *Member) notePeerProgress(from cluster.NodeID, p cluster.Progress) {
+// notePeerProgress implements control.Options.Progressed.
+func (m *Member) notePeerProgress(from metadata.NodeID, p control.Progress) {
 	if m.state.Load().Peers[from] == "" {
 		return
 	}
@@ -111,7 +112,7 @@ func (m *Member) recordProgress(ctx context.Context) {
 		})
 		if isSaved && hasAdvanced {
 			lastApplied, saved = applied, m.state.Load()
-			m.progress.report(cluster.Progress{Generation: saved.Generation, Steps: saved.Steps})
+			m.progress.report(control.Progress{Generation: saved.Generation, Steps: saved.Steps})
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -34,7 +34,7 @@ func (m *Member) watchForRemoval(ctx context.Context) {
 // was removed or is a copy, checkRemoved reports a fatal error and returns true. logLimit rate-limits the log messages per address.
 func (m *Member) checkRemoved(ctx context.Context, logLimit *peer.Quiet) bool {
 	v := m.Meta.Load().View()
-	if _, leader := m.metaGroup.Load().Leader(); leader != "" && (v == nil || v.Node(cluster.NodeID(m.ID.Node)) != nil) {
+	if _, leader := m.metaGroup.Load().Leader(); leader != "" && (v == nil || v.Node(metadata.NodeID(m.ID.Node)) != nil) {
 		return false
 	}
 	for address := range m.memberAddresses(ctx) {
@@ -50,7 +50,7 @@ func (m *Member) askMembership(ctx context.Context, address string, logLimit *pe
 	ctx, cancel := context.WithTimeout(ctx, removalPollInterval)
 	defer cancel()
 	_, err := m.Client.Join(ctx, address, m.ID.Cluster, m.Self())
-	if errors.Is(err, cluster.ErrRemoved) {
+	if errors.Is(err, metadata.ErrRemoved) {
 		m.exitRemoved(errors.Unwrap(err)) // the member's own message
 		return false, true
 	}
@@ -72,7 +72,7 @@ func rejectionAdvice(err error) string {
 		return "a node of another cluster answers at a member's address: the address was reused, or the cluster was recovered or restored without this node. " +
 			"Keep this node's data until larder cluster status at that address shows which of these happened. " +
 			"After larder cluster recover, stop this node and run the --join that it has printed"
-	case errors.Is(err, cluster.ErrRefused):
+	case errors.Is(err, metadata.ErrRefused):
 		return "the cluster refuses this node's addresses or release; the node keeps its data and retries"
 	}
 	return ""

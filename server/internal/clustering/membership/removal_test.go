@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
@@ -13,7 +13,7 @@ import (
 // confirmed removal proves that a node's data is obsolete.
 func TestRefusalDoesNotAdviseDeletion(t *testing.T) {
 	deletion := regexp.MustCompile(`(?i)empty|delete|remove|wipe`)
-	for _, cause := range []error{cluster.ErrRefused, peer.ErrOtherCluster} {
+	for _, cause := range []error{metadata.ErrRefused, peer.ErrOtherCluster} {
 		if advice := rejectionAdvice(fmt.Errorf("join: %w", cause)); advice == "" || deletion.MatchString(advice) {
 			t.Errorf("%v: got the advice %q, want one that does not mention deletion", cause, advice)
 		}

@@ -3,7 +3,8 @@ package membership
 import (
 	"fmt"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // A member whose volume was rolled back has forgotten entries and votes. It can tell by itself if its files were copied back
@@ -22,29 +23,29 @@ type dialerClaim struct {
 	acceptorGeneration int64 // as the dialer has recorded it; 0 if it does not know whom it dials
 	exempt             bool  // the dialer's generation is unknown, or its replicas have been made suspect
 
-	acceptorProgress cluster.Progress // as the dialer has recorded it
+	acceptorProgress control.Progress // as the dialer has recorded it
 	steps            int64            // the dialer's progressTracker.stepsIn its generation
 }
 
 // encodePresence implements peer.Options.Presence.
 func (m *Member) encodePresence(acceptor string) string {
 	p := m.presence()
-	_, recorded := m.recordOf(cluster.NodeID(acceptor))
+	_, recorded := m.recordOf(metadata.NodeID(acceptor))
 	exempt := !m.knowsGeneration.Load() || m.rolledBack.Load()
-	progress := m.progress.of(cluster.NodeID(acceptor))
+	progress := m.progress.of(metadata.NodeID(acceptor))
 	return fmt.Sprintf(presenceFormat+rollbackFormat, p.Node, p.Address, p.Generation, p.Incarnation, recorded, exempt,
 		progress.Generation, progress.Steps, m.progress.stepsIn(p.Generation))
 }
 
 func decodeClaim(text string) (c dialerClaim, ok bool) {
-	var p cluster.Presence
+	var p control.Presence
 	_, err := fmt.Sscanf(text, presenceFormat+rollbackFormat, &p.Node, &p.Address, &p.Generation, &p.Incarnation, &c.acceptorGeneration, &c.exempt,
 		&c.acceptorProgress.Generation, &c.acceptorProgress.Steps, &c.steps)
 	return c, err == nil
 }
 
 // checkGenerations applies both rules to a dialer, and reports whether it is admitted.
-func (m *Member) checkGenerations(p cluster.Presence, presence string) bool {
+func (m *Member) checkGenerations(p control.Presence, presence string) bool {
 	claim, ok := decodeClaim(presence)
 	if !ok {
 		return true

@@ -6,7 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -28,7 +29,7 @@ type sharedSettings struct {
 	receiving bool          // the value that is being set came from another node; guarded by Config.Alone
 	mu        struct {
 		lock.Leaf
-		settings map[string]cluster.Setting // by name
+		settings map[string]control.Setting // by name
 	}
 }
 
@@ -50,19 +51,19 @@ func (m *Member) watchSettings() {
 func (a *sharedSettings) set(name, value string, now int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.storeLocked(cluster.Setting{Name: name, Value: value, At: max(now, a.mu.settings[name].At+1)})
+	a.storeLocked(control.Setting{Name: name, Value: value, At: max(now, a.mu.settings[name].At+1)})
 	background.Signal(a.changed)
 }
 
-func (a *sharedSettings) storeLocked(s cluster.Setting) {
+func (a *sharedSettings) storeLocked(s control.Setting) {
 	if a.mu.settings == nil {
-		a.mu.settings = map[string]cluster.Setting{}
+		a.mu.settings = map[string]control.Setting{}
 	}
 	a.mu.settings[s.Name] = s
 }
 
 // list returns all settings.
-func (a *sharedSettings) list() []cluster.Setting {
+func (a *sharedSettings) list() []control.Setting {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.Collect(maps.Values(a.mu.settings))
@@ -70,7 +71,7 @@ func (a *sharedSettings) list() []cluster.Setting {
 
 // mergeSettings adopts those settings of another node that are newer than this node's, and returns all of this node's
 // settings.
-func (m *Member) mergeSettings(received []cluster.Setting) []cluster.Setting {
+func (m *Member) mergeSettings(received []control.Setting) []control.Setting {
 	for _, s := range received {
 		if config.IsShared(s.Name) && m.storesSettings() {
 			continue
@@ -85,11 +86,11 @@ func (m *Member) mergeSettings(received []cluster.Setting) []cluster.Setting {
 // storesSettings reports whether the metadata can have the values of shared directives.
 func (m *Member) storesSettings() bool {
 	v := m.View()
-	return v != nil && v.Level >= cluster.SettingsLevel
+	return v != nil && v.Level >= metadata.SettingsLevel
 }
 
 // adoptSetting sets a value that a client has set at another node, unless one has set a newer value here.
-func (m *Member) adoptSetting(s cluster.Setting) {
+func (m *Member) adoptSetting(s control.Setting) {
 	m.config.Alone(func(set func(pairs []config.Pair, local bool) error) {
 		if !m.sharedSettings.storeNewer(s) {
 			return
@@ -103,19 +104,19 @@ func (m *Member) adoptSetting(s cluster.Setting) {
 }
 
 // isNewer reports whether s is a shared directive and newer than the stored value. Ties go to the greater value.
-func (a *sharedSettings) isNewer(s cluster.Setting) bool {
+func (a *sharedSettings) isNewer(s control.Setting) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.isNewerLocked(s)
 }
 
-func (a *sharedSettings) isNewerLocked(s cluster.Setting) bool {
+func (a *sharedSettings) isNewerLocked(s control.Setting) bool {
 	before := a.mu.settings[s.Name]
 	return slices.Contains(sharedDirectives, s.Name) && (s.At > before.At || s.At == before.At && s.Value > before.Value)
 }
 
 // storeNewer stores a setting if it is newer, and reports whether it was.
-func (a *sharedSettings) storeNewer(s cluster.Setting) bool {
+func (a *sharedSettings) storeNewer(s control.Setting) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.isNewerLocked(s) {
@@ -127,8 +128,8 @@ func (a *sharedSettings) storeNewer(s cluster.Setting) bool {
 
 // exchangeSettings pings the node at an address with this node's shared settings, and adopts the newer ones in the
 // reply.
-func (m *Member) exchangeSettings(ctx context.Context, address string) (cluster.Pong, error) {
-	p, err := cluster.PingRoute.Call(ctx, m.Client, address, m.sharedSettings.list())
+func (m *Member) exchangeSettings(ctx context.Context, address string) (control.Pong, error) {
+	p, err := control.PingRoute.Call(ctx, m.Client, address, m.sharedSettings.list())
 	if err == nil {
 		m.mergeSettings(p.Settings)
 	}

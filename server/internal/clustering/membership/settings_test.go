@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -35,7 +35,7 @@ func (m *Member) configSetEvents(t *testing.T, value string) {
 // client's CONFIG SET is in progress, does not overwrite the client's value.
 func TestOlderSettingDoesNotUndoConcurrentConfigSet(t *testing.T) {
 	m := newSettingsMember(t)
-	old := cluster.Setting{Name: eventsName, Value: "xK", At: 1}
+	old := control.Setting{Name: eventsName, Value: "xK", At: 1}
 	merged := make(chan struct{})
 	first := true
 	m.config.OnChange(func(_, _ *config.Values) error {
@@ -48,7 +48,7 @@ func TestOlderSettingDoesNotUndoConcurrentConfigSet(t *testing.T) {
 		m.sharedSettings.mu.Unlock()
 		go func() {
 			defer close(merged)
-			m.mergeSettings([]cluster.Setting{old})
+			m.mergeSettings([]control.Setting{old})
 		}()
 		for range 20 { // the merge must wait for the CONFIG SET
 			if time.Sleep(time.Millisecond); len(m.sharedSettings.list()) > 0 {
@@ -73,12 +73,12 @@ func TestRepeatedConfigSetRenewsTimestamp(t *testing.T) {
 	m.configSetEvents(t, "AKE")
 	before := m.sharedSettings.list()[0]
 	m.configSetEvents(t, "AKE")
-	m.mergeSettings([]cluster.Setting{{Name: eventsName, Value: "xK", At: before.At}})
+	m.mergeSettings([]control.Setting{{Name: eventsName, Value: "xK", At: before.At}})
 	if got := m.config.Load().Text(eventsName); got != "AKE" {
 		t.Errorf("the client's value was undone: %q", got)
 	}
-	later := cluster.Setting{Name: eventsName, Value: "xK", At: before.At + 1e9}
-	if list := m.mergeSettings([]cluster.Setting{later}); len(list) != 1 || list[0] != later {
+	later := control.Setting{Name: eventsName, Value: "xK", At: before.At + 1e9}
+	if list := m.mergeSettings([]control.Setting{later}); len(list) != 1 || list[0] != later {
 		t.Errorf("after merging %v, the node reports %v", later, list)
 	}
 	if got := m.config.Load().Text(eventsName); got != "xK" {

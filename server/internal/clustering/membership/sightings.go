@@ -9,7 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
@@ -31,7 +32,7 @@ const (
 
 // sighting is an admitted process of a member, at an address that is not committed.
 type sighting struct {
-	cluster.Presence
+	control.Presence
 	dial bool // the address replaces the committed one
 }
 
@@ -43,15 +44,15 @@ type refusedCopy struct {
 
 // sightings has at most one sighting and one refused copy per member.
 type sightings struct {
-	byNode atomic.Pointer[map[cluster.NodeID]sighting] // never modified in place; every Raft message reads it
+	byNode atomic.Pointer[map[metadata.NodeID]sighting] // never modified in place; every Raft message reads it
 	mu     struct {
 		lock.Leaf // also serializes the changes of byNode
-		copies    map[cluster.NodeID]refusedCopy
+		copies    map[metadata.NodeID]refusedCopy
 	}
 }
 
 // load returns the sightings, which the caller must not modify.
-func (s *sightings) load() map[cluster.NodeID]sighting {
+func (s *sightings) load() map[metadata.NodeID]sighting {
 	if all := s.byNode.Load(); all != nil {
 		return *all
 	}
@@ -59,13 +60,13 @@ func (s *sightings) load() map[cluster.NodeID]sighting {
 }
 
 // replace sets the sighting of a node to next, or deletes it if next is zero. It does nothing unless that sighting is still previous.
-func (s *sightings) replace(id cluster.NodeID, previous, next sighting) (replaced bool) {
+func (s *sightings) replace(id metadata.NodeID, previous, next sighting) (replaced bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.load()[id] != previous || next == previous {
 		return false
 	}
-	all := map[cluster.NodeID]sighting{}
+	all := map[metadata.NodeID]sighting{}
 	maps.Copy(all, s.load())
 	all[id] = next
 	if next == (sighting{}) {
@@ -85,18 +86,18 @@ func (s *sightings) addresses() (list []string) {
 }
 
 // quarantine refuses a process for copyQuarantine.
-func (s *sightings) quarantine(p cluster.Presence) {
+func (s *sightings) quarantine(p control.Presence) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	maps.DeleteFunc(s.mu.copies, func(_ cluster.NodeID, c refusedCopy) bool { return now.After(c.until) })
+	maps.DeleteFunc(s.mu.copies, func(_ metadata.NodeID, c refusedCopy) bool { return now.After(c.until) })
 	if s.mu.copies == nil {
-		s.mu.copies = map[cluster.NodeID]refusedCopy{}
+		s.mu.copies = map[metadata.NodeID]refusedCopy{}
 	}
 	s.mu.copies[p.Node] = refusedCopy{p.Incarnation, now.Add(copyQuarantine)}
 }
 
-func (s *sightings) isQuarantined(p cluster.Presence) bool {
+func (s *sightings) isQuarantined(p control.Presence) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.mu.copies[p.Node]
@@ -104,19 +105,19 @@ func (s *sightings) isQuarantined(p cluster.Presence) bool {
 }
 
 // presence describes this process.
-func (m *Member) presence() cluster.Presence {
-	p := cluster.Presence{Node: cluster.NodeID(m.ID.Node), Address: m.At.Peer, Generation: m.generation.Load(), Incarnation: m.incarnation}
+func (m *Member) presence() control.Presence {
+	p := control.Presence{Node: metadata.NodeID(m.ID.Node), Address: m.At.Peer, Generation: m.generation.Load(), Incarnation: m.incarnation}
 	if m.mayBeOutdated.Load() {
-		p.Generation = cluster.AnyGeneration
+		p.Generation = metadata.AnyGeneration
 	}
 	return p
 }
 
-// presenceFormat is the form of a cluster.Presence in a handshake. Further fields follow it (rollback.go).
+// presenceFormat is the form of a control.Presence in a handshake. Further fields follow it (rollback.go).
 const presenceFormat = "%s %s %d %s"
 
 // decodePresence is the inverse of encodePresence.
-func decodePresence(text string) (p cluster.Presence, ok bool) {
+func decodePresence(text string) (p control.Presence, ok bool) {
 	_, err := fmt.Sscanf(text, presenceFormat, &p.Node, &p.Address, &p.Generation, &p.Incarnation)
 	return p, err == nil
 }
@@ -127,7 +128,7 @@ func (m *Member) admitDialer(presence string) bool {
 	return !ok || m.admit(context.Background(), p) && m.checkGenerations(p, presence)
 }
 
-// callerKey is the context key of the cluster.Presence of a caller of the control API.
+// callerKey is the context key of the control.Presence of a caller of the control API.
 type callerKey struct{}
 
 // ControlContext is the ConnContext of the control API's server.
@@ -138,9 +139,9 @@ func ControlContext(ctx context.Context, c net.Conn) context.Context {
 	return ctx
 }
 
-// admitCaller implements cluster.ControlOptions.AdmitCaller.
+// admitCaller implements control.Options.AdmitCaller.
 func (m *Member) admitCaller(ctx context.Context, verify bool) bool {
-	p, ok := ctx.Value(callerKey{}).(cluster.Presence)
+	p, ok := ctx.Value(callerKey{}).(control.Presence)
 	switch {
 	case !ok: // it has sent no presence
 		return true
@@ -152,7 +153,7 @@ func (m *Member) admitCaller(ctx context.Context, verify bool) bool {
 }
 
 // admit reports whether a process may act as the member whose identity it has. It records a sighting if that member has moved.
-func (m *Member) admit(ctx context.Context, p cluster.Presence) bool {
+func (m *Member) admit(ctx context.Context, p control.Presence) bool {
 	if string(p.Node) == m.ID.Node {
 		return p.Incarnation == m.incarnation
 	}
@@ -166,7 +167,7 @@ func (m *Member) admit(ctx context.Context, p cluster.Presence) bool {
 		return true
 	case p.Address == previous.Address && p.Incarnation == previous.Incarnation:
 		return true
-	case p.Generation < generation && p.Generation != cluster.AnyGeneration, m.sightings.isQuarantined(p):
+	case p.Generation < generation && p.Generation != metadata.AnyGeneration, m.sightings.isQuarantined(p):
 		return false
 	}
 	for _, address := range []string{committed, previous.Address} {
@@ -192,11 +193,11 @@ func (m *Member) admit(ctx context.Context, p cluster.Presence) bool {
 }
 
 // memberRecordOf is like recordOf, but falls back to the meta group's configuration.
-func (m *Member) memberRecordOf(id cluster.NodeID) (address string, generation int64) {
+func (m *Member) memberRecordOf(id metadata.NodeID) (address string, generation int64) {
 	address, generation = m.recordOf(id)
 	if group := m.metaGroup.Load(); address == "" && group != nil {
 		for _, s := range group.LoggedServers() {
-			if cluster.NodeID(s.ID) == id {
+			if metadata.NodeID(s.ID) == id {
 				address = raftfsm.DialAddress(s.Address)
 			}
 		}
@@ -205,7 +206,7 @@ func (m *Member) memberRecordOf(id cluster.NodeID) (address string, generation i
 }
 
 // incarnationAt pings an address. answers is false unless the node id responds in time.
-func (m *Member) incarnationAt(ctx context.Context, address string, id cluster.NodeID) (incarnation string, answers bool) {
+func (m *Member) incarnationAt(ctx context.Context, address string, id metadata.NodeID) (incarnation string, answers bool) {
 	ctx, cancel := context.WithTimeout(ctx, presenceTimeout)
 	defer cancel()
 	p, err := m.Client.Ping(ctx, address)

@@ -7,7 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/clustering/startup"
@@ -45,7 +46,7 @@ func (m *Member) Prepare(ctx context.Context, v *config.Values, alone bool) erro
 	if m.isNew {
 		clusterID = "" // a cluster that is being restored does not exist yet
 		m.At = AddressesOf(v, m.localAddress(append(joinAddresses(v), "")[0]))
-		m.bootstrap.expect, m.bootstrap.mu.backs = v.Cluster.Expect, cluster.NodeID(m.ID.Backs)
+		m.bootstrap.expect, m.bootstrap.mu.backs = v.Cluster.Expect, metadata.NodeID(m.ID.Backs)
 	}
 	m.clusterID.Store(&clusterID)
 	m.watchSettings()
@@ -307,8 +308,8 @@ func (m *Member) AwaitImport(ctx context.Context) bool {
 	}
 }
 
-// metaForPeers is cluster.ControlOptions.Meta. A node that joined during an import would serve a part of the data.
-func (m *Member) metaForPeers() *cluster.Meta {
+// metaForPeers is control.Options.Meta. A node that joined during an import would serve a part of the data.
+func (m *Member) metaForPeers() *control.Meta {
 	if m.importing.Load() {
 		return nil
 	}

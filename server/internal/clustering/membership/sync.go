@@ -5,7 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/lock"
 )
 
@@ -28,7 +29,7 @@ type syncRequests struct {
 type syncRequest struct {
 	inFlight  bool
 	notBefore time.Time
-	synced    cluster.SyncedEntry
+	synced    control.SyncedEntry
 }
 
 // RequestSync has a node sync its log in the background, unless an earlier request is still in flight. node is a follower
@@ -40,21 +41,21 @@ func (m *Member) RequestSync(shard uint32, node string) {
 	}
 	m.syncing.Go(func() {
 		if node == m.ID.Node {
-			sh.syncs.end(node, cluster.SyncedEntry{}, m.node.SyncLog())
+			sh.syncs.end(node, control.SyncedEntry{}, m.node.SyncLog())
 			return
 		}
 		ctx, cancel := context.WithTimeout(sh.Ctx, syncRequestTimeout)
 		defer cancel()
-		last, err := cluster.SyncedEntry{}, cluster.ErrNoMetadata
+		last, err := control.SyncedEntry{}, control.ErrNoMetadata
 		if v := m.View(); v != nil {
-			last, err = cluster.SyncRoute.Call(ctx, m.Client, v.Address(cluster.NodeID(node)), cluster.SyncRequest{Group: shard})
+			last, err = control.SyncRoute.Call(ctx, m.Client, v.Address(metadata.NodeID(node)), control.SyncRequest{Group: shard})
 		}
 		sh.syncs.end(node, last, err)
 	})
 }
 
-// syncLog implements cluster.ControlOptions.SyncLog.
-func (m *Member) syncLog(shard uint32) (last cluster.SyncedEntry, err error) {
+// syncLog implements control.Options.SyncLog.
+func (m *Member) syncLog(shard uint32) (last control.SyncedEntry, err error) {
 	sh := m.node.Shard(shard)
 	if sh == nil || !sh.Use() {
 		return last, fmt.Errorf("this node has no replica of shard %d", shard)
@@ -84,7 +85,7 @@ func (x *syncRequests) begin(node string) bool {
 }
 
 // end records the result of a request.
-func (x *syncRequests) end(node string, synced cluster.SyncedEntry, err error) {
+func (x *syncRequests) end(node string, synced control.SyncedEntry, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if err != nil {

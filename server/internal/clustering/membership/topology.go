@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // ClusterMap lists the nodes, the owners of slots, and the leaders.
@@ -34,23 +34,23 @@ type ClusterNode struct {
 	PeerPort int
 	Down     bool // the node is unresponsive or gone
 
-	external cluster.ExternalAddress
+	external metadata.ExternalAddress
 }
 
 // ClusterShard describes a shard in a ClusterMap.
 type ClusterShard struct {
 	ID       uint32
-	Slots    []cluster.Range // in ascending order
-	Leader   string          // ID of the current or last known leader; "" if none is known
-	Led      bool            // Leader is currently leading, as far as this node knows
-	Term     uint64          // Leader's term
-	Replicas []string        // IDs of the nodes that hold the shard, including the leader
-	Voters   int             // the first Voters replicas vote
+	Slots    []metadata.Range // in ascending order
+	Leader   string           // ID of the current or last known leader; "" if none is known
+	Led      bool             // Leader is currently leading, as far as this node knows
+	Term     uint64           // Leader's term
+	Replicas []string         // IDs of the nodes that hold the shard, including the leader
+	Voters   int              // the first Voters replicas vote
 }
 
 // SlotMove describes slots that are migrating between two shards.
 type SlotMove struct {
-	Slots    []cluster.Range
+	Slots    []metadata.Range
 	From, To uint32
 }
 
@@ -135,7 +135,7 @@ func (m *ClusterMap) Members(s *ClusterShard) []*ClusterNode {
 }
 
 // countSlots returns the number of slots in the ranges.
-func countSlots(ranges []cluster.Range) (n int) {
+func countSlots(ranges []metadata.Range) (n int) {
 	for _, r := range ranges {
 		n += int(r.To) - int(r.From) + 1
 	}

@@ -10,7 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
@@ -21,8 +22,8 @@ import (
 func (m *Member) Map() *ClusterMap {
 	v := m.View()
 	if v == nil {
-		d := cluster.Document{ClusterID: m.ID.Cluster, Nodes: []cluster.Node{m.Self()}}
-		v = cluster.NewView(&d)
+		d := metadata.Cluster{ClusterID: m.ID.Cluster, Nodes: []metadata.Node{m.Self()}}
+		v = metadata.NewView(&d)
 	}
 	now := &cachedMap{view: v, unresponsive: m.unresponsiveNodes(), leaders: map[uint32]leadership{}}
 	for _, sh := range m.node.Shards() {
@@ -32,14 +33,14 @@ func (m *Member) Map() *ClusterMap {
 	if last := m.lastMap.Load(); last != nil && last.view == v && slices.Equal(last.unresponsive, now.unresponsive) && maps.Equal(last.leaders, now.leaders) {
 		return last.result
 	}
-	now.result = MapOf(v, cluster.NodeID(m.ID.Node), Liveness{
-		Leader: func(id uint32) (cluster.NodeID, uint64) {
+	now.result = MapOf(v, metadata.NodeID(m.ID.Node), Liveness{
+		Leader: func(id uint32) (metadata.NodeID, uint64) {
 			if l, here := now.leaders[id]; here {
 				return l.node, l.term
 			}
 			return v.Shard(id).Leader, v.Shard(id).Term
 		},
-		Down: func(id cluster.NodeID) bool { return slices.Contains(now.unresponsive, id) },
+		Down: func(id metadata.NodeID) bool { return slices.Contains(now.unresponsive, id) },
 	})
 	m.lastMap.Store(now)
 	return now.result
@@ -47,22 +48,22 @@ func (m *Member) Map() *ClusterMap {
 
 // cachedMap is a ClusterMap with the inputs that it was built from.
 type cachedMap struct {
-	view         *cluster.View
-	unresponsive []cluster.NodeID
+	view         *metadata.View
+	unresponsive []metadata.NodeID
 	leaders      map[uint32]leadership // of the local shards, by ID
 	result       *ClusterMap
 }
 
 type leadership struct {
-	node cluster.NodeID
+	node metadata.NodeID
 	term uint64
 }
 
 // LeaderOf returns a shard's leader and term according to the local replica, or according to v if there is none.
-func (m *Member) LeaderOf(v *cluster.View, id uint32) (cluster.NodeID, uint64) {
+func (m *Member) LeaderOf(v *metadata.View, id uint32) (metadata.NodeID, uint64) {
 	if sh := m.node.Shard(id); sh != nil {
 		_, leader := sh.Group.Leader()
-		return cluster.NodeID(leader), sh.Group.Term()
+		return metadata.NodeID(leader), sh.Group.Term()
 	}
 	if s := v.Shard(id); s != nil {
 		return s.Leader, s.Term
@@ -96,7 +97,7 @@ func (m *Member) Progress(id uint32) ShardProgress {
 func (m *Member) Transfer(ctx context.Context, id uint32, to string) error {
 	v := m.View()
 	if v == nil {
-		return cluster.ErrNoMetadata
+		return control.ErrNoMetadata
 	}
 	s := v.Shard(id)
 	switch {
@@ -118,7 +119,7 @@ func (m *Member) Transfer(ctx context.Context, id uint32, to string) error {
 
 // successors returns the responsive voters of a shard other than its leader. If this node is the leader, the most
 // up-to-date ones come first.
-func (m *Member) successors(v *cluster.View, s *cluster.Shard) (list []string) {
+func (m *Member) successors(v *metadata.View, s *metadata.Shard) (list []string) {
 	if sh := m.node.Shard(s.ID); sh != nil && sh.Group.CanRead() {
 		for _, f := range sh.Group.Successors() {
 			list = append(list, string(f.ID))
@@ -138,16 +139,16 @@ func (m *Member) successors(v *cluster.View, s *cluster.Shard) (list []string) {
 // appointLeader transfers a shard's leadership to the node to. It first records that node as the preferred leader,
 // because the agent would otherwise transfer leadership back. If the transfer fails, it restores the previous
 // preference, so that leadership does not move unexpectedly later. See retryTransfer for patient.
-func (m *Member) appointLeader(ctx context.Context, s *cluster.Shard, to string, patient bool) error {
-	_, err := m.Meta.Load().Do(ctx, cluster.PreferLeader{Shard: s.ID, Node: cluster.NodeID(to)})
-	refused := errors.Is(err, cluster.ErrRefused)
+func (m *Member) appointLeader(ctx context.Context, s *metadata.Shard, to string, patient bool) error {
+	_, err := m.Meta.Load().Do(ctx, metadata.PreferLeader{Shard: s.ID, Node: metadata.NodeID(to)})
+	refused := errors.Is(err, metadata.ErrRefused)
 	if err == nil || refused {
 		err = m.retryTransfer(ctx, s.ID, to, patient)
 	}
-	if before := s.Replicas[0]; err != nil && !refused && before != cluster.NodeID(to) {
+	if before := s.Replicas[0]; err != nil && !refused && before != metadata.NodeID(to) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), TransferPatience)
 		defer cancel()
-		if _, undo := m.Meta.Load().Do(ctx, cluster.PreferLeader{Shard: s.ID, Node: before}); undo != nil {
+		if _, undo := m.Meta.Load().Do(ctx, metadata.PreferLeader{Shard: s.ID, Node: before}); undo != nil {
 			err = errors.Join(err, fmt.Errorf("the node may still become the leader later: %w", undo))
 		}
 	}
@@ -164,18 +165,18 @@ const (
 // Retries are needed because the target may have to catch up. The leader also acts on the metadata, so it may transfer
 // before it is asked. Unless patient is true, retryTransfer gives up after the leader's first failed attempt.
 func (m *Member) retryTransfer(ctx context.Context, id uint32, to string, patient bool) error {
-	first := cluster.NodeID("")
+	first := metadata.NodeID("")
 	for pause := minTransferBackoff; ; pause = backoff.Next(pause, minTransferBackoff, maxTransferBackoff) {
 		v := m.View()
 		leader, _ := m.LeaderOf(v, id)
 		if first == "" {
 			first = leader
 		}
-		if leader != "" && (leader == cluster.NodeID(to) || to == "" && leader != first) {
+		if leader != "" && (leader == metadata.NodeID(to) || to == "" && leader != first) {
 			return nil
 		}
 		err := m.requestTransfer(ctx, v, m.node.Shard(id), id, to)
-		if err == nil || errors.Is(err, cluster.ErrRefused) || !patient && !errors.Is(err, raftfsm.ErrNotLeader) {
+		if err == nil || errors.Is(err, metadata.ErrRefused) || !patient && !errors.Is(err, raftfsm.ErrNotLeader) {
 			return err
 		}
 		if cause := backoff.Sleep(ctx, pause); cause != nil {
@@ -185,17 +186,17 @@ func (m *Member) retryTransfer(ctx context.Context, id uint32, to string, patien
 }
 
 // requestTransfer asks a shard's leader once to transfer leadership. sh is the local replica, or nil.
-func (m *Member) requestTransfer(ctx context.Context, v *cluster.View, sh *Shard, id uint32, to string) error {
+func (m *Member) requestTransfer(ctx context.Context, v *metadata.View, sh *Shard, id uint32, to string) error {
 	if sh != nil && sh.Group.CanRead() {
 		if to == "" {
 			return sh.Group.TransferToFurthest()
 		}
-		return sh.Group.TransferLeadership(raft.ServerID(to), raft.ServerAddress(v.Address(cluster.NodeID(to))))
+		return sh.Group.TransferLeadership(raft.ServerID(to), raft.ServerAddress(v.Address(metadata.NodeID(to))))
 	}
-	leader := cluster.NodeID("")
+	leader := metadata.NodeID("")
 	if sh != nil {
 		_, known := sh.Group.Leader()
-		leader = cluster.NodeID(known)
+		leader = metadata.NodeID(known)
 	} else if s := v.Shard(id); s != nil {
 		leader = s.Leader
 	}
@@ -203,7 +204,7 @@ func (m *Member) requestTransfer(ctx context.Context, v *cluster.View, sh *Shard
 	if at == "" {
 		return fmt.Errorf("shard %d: %w", id, raftfsm.ErrNotLeader)
 	}
-	return m.Client.Transfer(ctx, at, id, cluster.NodeID(to))
+	return m.Client.Transfer(ctx, at, id, metadata.NodeID(to))
 }
 
 // TransferPatience is the timeout of a leadership transfer.

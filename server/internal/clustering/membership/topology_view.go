@@ -5,19 +5,19 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 )
 
 // Liveness supplies this node's own observations, which are more recent than the cluster metadata.
 type Liveness struct {
 	// Leader returns a shard's current leader and its term. The node is "" if none is known.
-	Leader func(shard uint32) (node cluster.NodeID, term uint64)
+	Leader func(shard uint32) (node metadata.NodeID, term uint64)
 	// Down reports whether a node is unresponsive.
-	Down func(node cluster.NodeID) bool
+	Down func(node metadata.NodeID) bool
 }
 
 // MapOf builds the ClusterMap that the node self presents to clients.
-func MapOf(v *cluster.View, self cluster.NodeID, seen Liveness) *ClusterMap {
+func MapOf(v *metadata.View, self metadata.NodeID, seen Liveness) *ClusterMap {
 	d := v.Metadata
 	m := &ClusterMap{ID: d.ClusterID, Epoch: v.Epoch(), Self: string(self), nodeIndexes: make(map[string]int, len(d.Nodes))}
 	for i := range d.Nodes {
@@ -27,7 +27,7 @@ func MapOf(v *cluster.View, self cluster.NodeID, seen Liveness) *ClusterMap {
 		_, securePort := splitAddress(n.Secure)
 		_, peerPort := splitAddress(n.Peer)
 		m.Nodes = append(m.Nodes, ClusterNode{ID: string(n.ID), Host: host, Port: port, TLSPort: securePort, PeerPort: peerPort,
-			Down: n.ID != self && (n.State == cluster.NodeGone || seen.Down(n.ID)), external: n.External})
+			Down: n.ID != self && (n.State == metadata.NodeGone || seen.Down(n.ID)), external: n.External})
 	}
 	for i := range d.Shards {
 		s := &d.Shards[i]
@@ -49,7 +49,7 @@ func MapOf(v *cluster.View, self cluster.NodeID, seen Liveness) *ClusterMap {
 		m.Shards = append(m.Shards, shown)
 	}
 	for _, g := range d.Migrations {
-		if g.State == cluster.MigrationCopying || g.State == cluster.MigrationOwned {
+		if g.State == metadata.MigrationCopying || g.State == metadata.MigrationOwned {
 			m.Moves = append(m.Moves, SlotMove{Slots: g.Slots, From: g.From, To: g.To})
 		}
 	}

@@ -7,12 +7,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 // Users returns the ACL users in this node's copy of the metadata, or nil if none have been defined.
-func (m *Member) Users() *cluster.Users {
+func (m *Member) Users() *metadata.Users {
 	if v := m.View(); v != nil {
 		return v.Metadata.Users
 	}
@@ -35,17 +36,17 @@ func (m *Member) SpreadSettings(ctx context.Context, passwords [][]byte) {
 	if v == nil {
 		return
 	}
-	if v.Level < cluster.SettingsLevel { // some links may lack encryption
+	if v.Level < metadata.SettingsLevel { // some links may lack encryption
 		passwords = nil
 	}
 	silent := m.unresponsiveFilter()
 	var calls sync.WaitGroup
 	for _, n := range v.Metadata.Nodes {
-		if string(n.ID) == m.ID.Node || n.State == cluster.NodeGone || silent(n.ID) {
+		if string(n.ID) == m.ID.Node || n.State == metadata.NodeGone || silent(n.ID) {
 			continue
 		}
 		calls.Go(func() {
-			if _, err := cluster.SettingsRoute.Call(ctx, m.Client, n.Peer, passwords); err != nil {
+			if _, err := control.SettingsRoute.Call(ctx, m.Client, n.Peer, passwords); err != nil {
 				m.log.Debug("a node will load the changed settings later", "node", n.ID, "error", err)
 			}
 		})
@@ -57,7 +58,7 @@ func (m *Member) SpreadSettings(ctx context.Context, passwords [][]byte) {
 func (m *Member) loadLatestSettings(ctx context.Context, passwords [][]byte) error {
 	see := m.onSettings.Load()
 	if see == nil {
-		return cluster.ErrNoMetadata // the node is starting, and will load them anyway
+		return control.ErrNoMetadata // the node is starting, and will load them anyway
 	}
 	_, err := m.Meta.Load().Latest(ctx)
 	if err == nil {
@@ -72,7 +73,7 @@ const changeUsersTimeout = 10 * time.Second
 // ChangeUsers applies the operation that change derives from the current users, and returns the resulting users once
 // this node has them. After a concurrent update it calls change again. change may return nil to leave the users as they
 // are.
-func (m *Member) ChangeUsers(ctx context.Context, change func(*cluster.Users) (*cluster.ChangeUsers, error)) (*cluster.Users, error) {
+func (m *Member) ChangeUsers(ctx context.Context, change func(*metadata.Users) (*metadata.ChangeUsers, error)) (*metadata.Users, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeUsersTimeout)
 	defer cancel()
 	meta := m.Meta.Load()
@@ -85,7 +86,7 @@ func (m *Member) ChangeUsers(ctx context.Context, change func(*cluster.Users) (*
 	}
 	for {
 		if v == nil {
-			return nil, cluster.ErrNoMetadata
+			return nil, control.ErrNoMetadata
 		}
 		now := v.Metadata.Users
 		o, err := change(now)
@@ -100,7 +101,7 @@ func (m *Member) ChangeUsers(ctx context.Context, change func(*cluster.Users) (*
 			if err == nil {
 				return v.Metadata.Users, nil
 			}
-			if !errors.Is(err, cluster.ErrRefused) {
+			if !errors.Is(err, metadata.ErrRefused) {
 				return nil, fmt.Errorf("the users cannot be changed: %w", err)
 			}
 		}
@@ -117,7 +118,7 @@ func (m *Member) ChangeUsers(ctx context.Context, change func(*cluster.Users) (*
 }
 
 // sameUsers reports whether a and b have the same version or are both nil.
-func sameUsers(a, b *cluster.Users) bool {
+func sameUsers(a, b *metadata.Users) bool {
 	return a == b || a != nil && b != nil && a.Version == b.Version
 }
 
@@ -131,15 +132,15 @@ func (m *Member) CatchUp(ctx context.Context) bool {
 }
 
 // ChangeSettings commits values of shared directives, and returns once this node's metadata has them.
-func (m *Member) ChangeSettings(ctx context.Context, o cluster.ChangeSettings) error {
+func (m *Member) ChangeSettings(ctx context.Context, o metadata.ChangeSettings) error {
 	_, err := m.Meta.Load().Do(ctx, o)
 	return err
 }
 
 // OthersDirectives returns the result of Directives for each other node that is not gone.
-func (m *Member) OthersDirectives(ctx context.Context) (all [][]cluster.Directive, err error) {
+func (m *Member) OthersDirectives(ctx context.Context) (all [][]metadata.Directive, err error) {
 	for _, n := range m.View().Metadata.Nodes {
-		if string(n.ID) == m.ID.Node || n.State == cluster.NodeGone {
+		if string(n.ID) == m.ID.Node || n.State == metadata.NodeGone {
 			continue
 		}
 		status, err := m.Client.Status(ctx, n.Peer)
@@ -156,7 +157,7 @@ func (m *Member) LeadsMeta() bool { return m.Meta.Load().Leads() }
 
 // LatestUsers returns the users including all changes committed before the call. It waits for a meta group leader until
 // ctx ends.
-func (m *Member) LatestUsers(ctx context.Context) (*cluster.Users, error) {
+func (m *Member) LatestUsers(ctx context.Context) (*metadata.Users, error) {
 	v, err := m.Meta.Load().Latest(ctx)
 	if err != nil {
 		return nil, err

@@ -21,7 +21,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -39,13 +40,13 @@ const (
 
 // Cluster is the node's access to the cluster.
 type Cluster interface {
-	View() *cluster.View
+	View() *metadata.View
 	CatchUp(ctx context.Context) bool
 	LeadsMeta() bool
-	ChangeSettings(ctx context.Context, o cluster.ChangeSettings) error
+	ChangeSettings(ctx context.Context, o metadata.ChangeSettings) error
 	SpreadSettings(ctx context.Context, passwords [][]byte)
-	Directives() []cluster.Directive
-	OthersDirectives(ctx context.Context) ([][]cluster.Directive, error)
+	Directives() []metadata.Directive
+	OthersDirectives(ctx context.Context) ([][]metadata.Directive, error)
 }
 
 // Manager manages the shared directives of one node. Its methods may block, so no event loop may call them.
@@ -189,7 +190,7 @@ func (m *Manager) catchUp(ctx context.Context) bool {
 // isStored reports whether the metadata can have shared directives.
 func (m *Manager) isStored() bool {
 	v := m.cluster.View()
-	return v != nil && v.Level >= cluster.SettingsLevel
+	return v != nil && v.Level >= metadata.SettingsLevel
 }
 
 // acquire takes the turn, unless ctx ends first.
@@ -214,10 +215,10 @@ func (m *Manager) storePending(ctx context.Context) error {
 		return nil
 	}
 	if m.cluster.View() == nil {
-		return cluster.ErrNoMetadata
+		return control.ErrNoMetadata
 	}
 	if m.isStored() {
-		if err := m.cluster.ChangeSettings(ctx, cluster.ChangeSettings{Values: m.pending}); err != nil {
+		if err := m.cluster.ChangeSettings(ctx, metadata.ChangeSettings{Values: m.pending}); err != nil {
 			return err
 		}
 		m.log.Info("applied this node's changed directives to the cluster", "directives", slices.Sorted(maps.Keys(m.pending)))
@@ -252,12 +253,12 @@ func (m *Manager) storeAgreed(ctx context.Context) error {
 	if len(agreed) == 0 {
 		return nil
 	}
-	return m.cluster.ChangeSettings(ctx, cluster.ChangeSettings{Values: agreed, IfAbsent: true})
+	return m.cluster.ChangeSettings(ctx, metadata.ChangeSettings{Values: agreed, IfAbsent: true})
 }
 
 // valueIn returns a node's value of a directive, or "" if it has no effect there.
-func valueIn(list []cluster.Directive, name string) string {
-	if i := slices.IndexFunc(list, func(d cluster.Directive) bool { return d.Name == name }); i >= 0 {
+func valueIn(list []metadata.Directive, name string) string {
+	if i := slices.IndexFunc(list, func(d metadata.Directive) bool { return d.Name == name }); i >= 0 {
 		return list[i].Value
 	}
 	return ""
@@ -347,7 +348,7 @@ func (m *Manager) Set(pairs []config.Pair, local bool) error {
 
 func (m *Manager) setLocked(ctx context.Context, pairs []config.Pair, local bool, next *config.Values) error {
 	before, after := valuesNamed(m.config.Load(), pairs), valuesNamed(next, pairs)
-	if err := m.cluster.ChangeSettings(ctx, cluster.ChangeSettings{Values: after}); err != nil {
+	if err := m.cluster.ChangeSettings(ctx, metadata.ChangeSettings{Values: after}); err != nil {
 		return err
 	}
 	m.outdated = false
@@ -357,7 +358,7 @@ func (m *Manager) setLocked(ctx context.Context, pairs []config.Pair, local bool
 		m.pending = without(m.pending, after)
 		return nil
 	}
-	if undo := m.cluster.ChangeSettings(ctx, cluster.ChangeSettings{Values: before}); undo != nil {
+	if undo := m.cluster.ChangeSettings(ctx, metadata.ChangeSettings{Values: before}); undo != nil {
 		err = errors.Join(err, fmt.Errorf("undoing: %w", undo))
 	}
 	return err

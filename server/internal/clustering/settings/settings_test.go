@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
 )
@@ -20,8 +20,8 @@ type fakeMetadata struct {
 
 func (m *fakeMetadata) CatchUp(context.Context) bool { return true }
 
-func (m *fakeMetadata) View() *cluster.View {
-	return &cluster.View{Level: cluster.SettingsLevel, Metadata: &cluster.Document{Settings: map[string]string{"maxmemory-policy": m.policy}}}
+func (m *fakeMetadata) View() *metadata.View {
+	return &metadata.View{Level: metadata.SettingsLevel, Metadata: &metadata.Cluster{Settings: map[string]string{"maxmemory-policy": m.policy}}}
 }
 
 func TestOldCheckpointDoesNotUndoAChange(t *testing.T) {
@@ -58,21 +58,21 @@ func TestOldCheckpointDoesNotUndoAChange(t *testing.T) {
 // storingMetadata is a Cluster that commits each change at once.
 type storingMetadata struct {
 	Cluster
-	md cluster.Document
+	md metadata.Cluster
 }
 
-func (m *storingMetadata) Directives() []cluster.Directive          { return nil }
+func (m *storingMetadata) Directives() []metadata.Directive         { return nil }
 func (m *storingMetadata) SpreadSettings(context.Context, [][]byte) {}
 
-func (m *storingMetadata) OthersDirectives(context.Context) ([][]cluster.Directive, error) {
+func (m *storingMetadata) OthersDirectives(context.Context) ([][]metadata.Directive, error) {
 	return nil, nil
 }
 
-func (m *storingMetadata) View() *cluster.View {
-	return &cluster.View{Level: cluster.SettingsLevel, Metadata: &m.md}
+func (m *storingMetadata) View() *metadata.View {
+	return &metadata.View{Level: metadata.SettingsLevel, Metadata: &m.md}
 }
 
-func (m *storingMetadata) ChangeSettings(_ context.Context, o cluster.ChangeSettings) error {
+func (m *storingMetadata) ChangeSettings(_ context.Context, o metadata.ChangeSettings) error {
 	maps.Copy(m.md.Settings, o.Values)
 	return nil
 }
@@ -104,7 +104,7 @@ func TestOmittedDirectives(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		meta := &storingMetadata{md: cluster.Document{Nodes: make([]cluster.Node, c.nodes), Settings: map[string]string{}}}
+		meta := &storingMetadata{md: metadata.Cluster{Nodes: make([]metadata.Node, c.nodes), Settings: map[string]string{}}}
 		var m *Manager
 		var log strings.Builder
 		var preloaded string

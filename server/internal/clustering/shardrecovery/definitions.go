@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/local"
@@ -39,7 +39,7 @@ func (s *Service) restoreDefinitions(ctx context.Context, a *alignment, sh *loca
 }
 
 // chooseDonor returns another shard of which the node has a replica, or nil.
-func (s *Service) chooseDonor(d *cluster.Document) (donor *cluster.Shard) {
+func (s *Service) chooseDonor(d *metadata.Cluster) (donor *metadata.Shard) {
 	for _, sh := range s.node.Replicas() {
 		other := d.Shard(sh.ID)
 		if other == nil || !other.Born || other.Recovery != nil || sh.Group.IsDamaged() || sh.Engine.AppliedIndex() == 0 {
@@ -53,7 +53,7 @@ func (s *Service) chooseDonor(d *cluster.Document) (donor *cluster.Shard) {
 }
 
 // exportDefinitions returns the records with the definitions of a shard.
-func (s *Service) exportDefinitions(donor *cluster.Shard) (parts [][]byte, err error) {
+func (s *Service) exportDefinitions(donor *metadata.Shard) (parts [][]byte, err error) {
 	sh := s.replica(donor.ID)
 	if sh == nil {
 		return nil, errNotYet
@@ -78,7 +78,7 @@ func (a *alignment) importDefinitions(ctx context.Context, parts [][]byte) error
 		return nil
 	}
 	t, id := &tableAlignment{alignment: a, databases: keyspace.AllDatabases()}, a.shard.Fence
-	borrowed := []cluster.Range{{From: 0, To: 0}} // an import needs a slot
+	borrowed := []metadata.Range{{From: 0, To: 0}} // an import needs a slot
 	if err := t.steps(ctx, id, borrowed, command.SlotsBeginImport); err != nil {
 		return err
 	}

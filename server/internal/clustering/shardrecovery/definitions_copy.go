@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -21,7 +21,7 @@ const copyInterval = time.Second
 // CopyDefinitions keeps the metadata's copy of the indexes and feeds current for the shards that this node leads, until ctx ends.
 func (s *Service) CopyDefinitions(ctx context.Context) {
 	for v := range s.node.Meta().Views(ctx, copyInterval) {
-		if v.Level < cluster.DefinitionsLevel || v.Metadata.Source != "" { // a standby's shard is never recovered empty
+		if v.Level < metadata.DefinitionsLevel || v.Metadata.Source != "" { // a standby's shard is never recovered empty
 			continue
 		}
 		for _, sh := range s.node.Replicas() {
@@ -35,7 +35,7 @@ func (s *Service) CopyDefinitions(ctx context.Context) {
 }
 
 // outdatedCopies returns the changes that the copy needs for one replica.
-func (s *Service) outdatedCopies(v *cluster.View, sh *local.Shard) (ops []cluster.CopyDefinitions) {
+func (s *Service) outdatedCopies(v *metadata.View, sh *local.Shard) (ops []metadata.CopyDefinitions) {
 	d, shard := v.Metadata, v.Shard(sh.ID)
 	if shard == nil || !sh.Use() {
 		return nil
@@ -53,8 +53,8 @@ func (s *Service) outdatedCopies(v *cluster.View, sh *local.Shard) (ops []cluste
 		if !d.CopiesDefinitions(shard, db) || keys.SlotsOf(db).State(0) != keyspace.Owned {
 			continue
 		}
-		if current := cluster.NewDefinitions(db, indexes, feeds); !current.Equal(d.DefinitionsOf(db)) {
-			ops = append(ops, cluster.CopyDefinitions{Shard: sh.ID, Fence: shard.Fence, Definitions: current})
+		if current := metadata.NewDefinitions(db, indexes, feeds); !current.Equal(d.DefinitionsOf(db)) {
+			ops = append(ops, metadata.CopyDefinitions{Shard: sh.ID, Fence: shard.Fence, Definitions: current})
 		}
 	}
 	if len(ops) == 0 {
@@ -68,7 +68,7 @@ func (s *Service) outdatedCopies(v *cluster.View, sh *local.Shard) (ops []cluste
 
 // createCopiedDefinitions gives a shard without slots the indexes and feeds of the copy, other than those of some databases. The
 // shard refuses those that it has already.
-func createCopiedDefinitions(ctx context.Context, d *cluster.Document, sh *local.Shard, except keyspace.DatabaseSet) error {
+func createCopiedDefinitions(ctx context.Context, d *metadata.Cluster, sh *local.Shard, except keyspace.DatabaseSet) error {
 	for _, c := range d.Definitions {
 		if except.Has(c.DB) || len(c.Indexes)+len(c.Feeds) == 0 {
 			continue

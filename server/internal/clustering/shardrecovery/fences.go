@@ -14,7 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -54,7 +55,7 @@ func ForgetKnownFences(meta raft.StableStore) error { return meta.Set(keyKnownFe
 // Load reads the fences that the node knows. The node must be a member of its cluster.
 func (s *Service) Load() error {
 	known := map[uint32]uint64{}
-	text, err := s.node.Stable(cluster.MetaGroup).Get(keyKnownFences)
+	text, err := s.node.Stable(metadata.MetaGroup).Get(keyKnownFences)
 	if err == nil {
 		err = json.Unmarshal(text, &known)
 	}
@@ -100,7 +101,7 @@ func (s *Service) openFencedReplicas() (ids []uint32) {
 }
 
 // maxKnownFences bounds the fences that a node accepts from others. Those of removed shards are kept.
-const maxKnownFences = 16 * cluster.MaxShards
+const maxKnownFences = 16 * metadata.MaxShards
 
 // record adds fences to the known ones. They are in force even if they cannot be stored, as on a full disk.
 func (s *Service) record(fences map[uint32]uint64) error {
@@ -124,7 +125,7 @@ func (s *Service) record(fences map[uint32]uint64) error {
 func (s *Service) storeKnown(known map[uint32]uint64) error {
 	text, err := json.Marshal(known)
 	if err == nil {
-		err = s.node.Stable(cluster.MetaGroup).Set(keyKnownFences, text)
+		err = s.node.Stable(metadata.MetaGroup).Set(keyKnownFences, text)
 	}
 	if err != nil {
 		return fmt.Errorf("store the fences of recovered shards: %w", err)
@@ -140,7 +141,7 @@ func (s *Service) syncKnown() error {
 }
 
 // LearnFences records the fences in the metadata. It must precede opening the replicas that v lists.
-func (s *Service) LearnFences(v *cluster.View) error {
+func (s *Service) LearnFences(v *metadata.View) error {
 	fences := fencesIn(v)
 	for id := range fences {
 		shard := v.Shard(id)
@@ -161,20 +162,20 @@ func (s *Service) LearnFences(v *cluster.View) error {
 }
 
 // hasOnlyReplica reports whether this node is the only member of a shard's current Raft group.
-func (s *Service) hasOnlyReplica(v *cluster.View, shard *cluster.Shard) bool {
-	return shard.Recovery == nil && slices.Equal(shard.Replicas, []cluster.NodeID{s.node.Self().ID}) &&
-		!slices.ContainsFunc(v.Metadata.Moves, func(m cluster.Move) bool { return m.Shard == shard.ID })
+func (s *Service) hasOnlyReplica(v *metadata.View, shard *metadata.Shard) bool {
+	return shard.Recovery == nil && slices.Equal(shard.Replicas, []metadata.NodeID{s.node.Self().ID}) &&
+		!slices.ContainsFunc(v.Metadata.Moves, func(m metadata.Move) bool { return m.Shard == shard.ID })
 }
 
 var errNotLoaded = errors.New("this node is not a member of a cluster yet")
 
-// MergeFences implements cluster.Recoveries.
-func (s *Service) MergeFences(theirs cluster.Fences) (cluster.Fences, error) {
+// MergeFences implements control.Recoveries.
+func (s *Service) MergeFences(theirs control.Fences) (control.Fences, error) {
 	switch {
 	case s.known() == nil:
-		return cluster.Fences{}, errNotLoaded
+		return control.Fences{}, errNotLoaded
 	case theirs.ClusterID != s.node.ClusterID():
-		return cluster.Fences{}, errors.New("this node belongs to another cluster")
+		return control.Fences{}, errors.New("this node belongs to another cluster")
 	}
 	isCurrent := s.node.HasLatestMetadata()
 	err := s.record(theirs.ByShard)
@@ -184,15 +185,15 @@ func (s *Service) MergeFences(theirs cluster.Fences) (cluster.Fences, error) {
 	if err != nil {
 		s.log.Warn("after a restart, this node has to learn of a recovery again", "error", err)
 	}
-	return cluster.Fences{ClusterID: theirs.ClusterID, ByShard: s.known(), Current: isCurrent, Closing: len(s.openFencedReplicas()) > 0}, nil
+	return control.Fences{ClusterID: theirs.ClusterID, ByShard: s.known(), Current: isCurrent, Closing: len(s.openFencedReplicas()) > 0}, nil
 }
 
 // exchange exchanges fences with the node at an address. The result is zero if that fails.
-func (s *Service) exchange(ctx context.Context, address string) cluster.Fences {
-	own := cluster.Fences{ClusterID: s.node.ClusterID(), ByShard: s.known()}
-	theirs, err := cluster.FencesRoute.Call(ctx, s.node.Client(), address, own)
+func (s *Service) exchange(ctx context.Context, address string) control.Fences {
+	own := control.Fences{ClusterID: s.node.ClusterID(), ByShard: s.known()}
+	theirs, err := control.FencesRoute.Call(ctx, s.node.Client(), address, own)
 	if err != nil || theirs.ClusterID != own.ClusterID {
-		return cluster.Fences{}
+		return control.Fences{}
 	}
 	_ = s.record(theirs.ByShard) // they are in force anyway
 	return theirs
@@ -218,7 +219,7 @@ func (s *Service) AskForFences(ctx context.Context, visitMembers func(ctx contex
 }
 
 // announce notifies all reachable nodes of a fence. It returns errNotYet while one of them still has a fenced replica open.
-func (s *Service) announce(ctx context.Context, v *cluster.View, fence uint64) error {
+func (s *Service) announce(ctx context.Context, v *metadata.View, fence uint64) error {
 	release, err := acquire(ctx, s.announcing)
 	if err != nil {
 		return err
@@ -286,7 +287,7 @@ func (s *Service) admit(shard uint32, fence uint64) error {
 }
 
 // fencesIn returns the fences of the shards that have one.
-func fencesIn(v *cluster.View) map[uint32]uint64 {
+func fencesIn(v *metadata.View) map[uint32]uint64 {
 	fences := map[uint32]uint64{}
 	for i := range v.Metadata.Shards {
 		if shard := &v.Metadata.Shards[i]; shard.Fence > 0 {

@@ -10,7 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/raftfsm"
@@ -20,7 +21,7 @@ import (
 )
 
 // recover runs the recovery of a shard whose founder is this node. v has that recovery, and may be outdated.
-func (s *Service) recover(ctx context.Context, v *cluster.View, shard *cluster.Shard) error {
+func (s *Service) recover(ctx context.Context, v *metadata.View, shard *metadata.Shard) error {
 	stored, err := StoredFence(s.node.Stable(shard.ID))
 	if err != nil {
 		return err
@@ -34,7 +35,7 @@ func (s *Service) recover(ctx context.Context, v *cluster.View, shard *cluster.S
 }
 
 // found turns the node's closed replica into the only member of the shard's new Raft group.
-func (s *Service) found(ctx context.Context, v *cluster.View, shard *cluster.Shard) error {
+func (s *Service) found(ctx context.Context, v *metadata.View, shard *metadata.Shard) error {
 	if err := s.syncKnown(); err != nil { // after a crash, the replica must not open with its old fence
 		return err
 	}
@@ -43,7 +44,7 @@ func (s *Service) found(ctx context.Context, v *cluster.View, shard *cluster.Sha
 	}
 	s.endWait(shard.ID)
 	id, r := shard.ID, shard.Recovery
-	if r.Source != cluster.FromSurvivor {
+	if r.Source != metadata.FromSurvivor {
 		if err := s.replaceStore(ctx, id, r); err != nil {
 			return err
 		}
@@ -54,7 +55,7 @@ func (s *Service) found(ctx context.Context, v *cluster.View, shard *cluster.Sha
 			Group: id, Engine: raftfsm.ForEngine(e, s.node.ClusterID(), id),
 			Log: log.Shard(uint64(id)), Stable: s.node.Stable(id), Sync: log.Sync, Logger: s.log,
 		}
-		if r.Source != cluster.FromSurvivor {
+		if r.Source != metadata.FromSurvivor {
 			if err := raftfsm.Adopt(o.Engine, o.Log, o.Stable, o.Sync); err != nil {
 				return err
 			}
@@ -68,7 +69,7 @@ func (s *Service) found(ctx context.Context, v *cluster.View, shard *cluster.Sha
 }
 
 // replaceStore builds a store from a backup, or an empty one. Only then does it set the node's old replica aside.
-func (s *Service) replaceStore(ctx context.Context, shard uint32, r *cluster.Recovery) (err error) {
+func (s *Service) replaceStore(ctx context.Context, shard uint32, r *metadata.Recovery) (err error) {
 	release, err := acquire(ctx, s.loading)
 	if err != nil {
 		return err
@@ -82,7 +83,7 @@ func (s *Service) replaceStore(ctx context.Context, shard uint32, r *cluster.Rec
 	}
 	defer func() { err = errors.Join(err, dir.FS.RemoveAll(path)) }()
 	err = s.node.WithEngine(scratch, func(e *engine.Engine) error {
-		if r.Source == cluster.FromNothing {
+		if r.Source == metadata.FromNothing {
 			return backup.CheckpointAt(e, backup.Position{Index: r.EmptyIndex(), Term: r.Term})
 		}
 		return s.loadBackup(ctx, e, shard)
@@ -142,7 +143,7 @@ const metadataTimeout = 10 * time.Second
 
 // finish prepares a founded group for clients, and ends its recovery.
 func (s *Service) finish(ctx context.Context, shard uint32, fence uint64) error {
-	latest, err := s.applyOp(ctx, cluster.Look{}) // a restarted node replays recoveries that have long ended
+	latest, err := s.applyOp(ctx, metadata.Look{}) // a restarted node replays recoveries that have long ended
 	if err != nil {
 		return err
 	}
@@ -164,7 +165,7 @@ func (s *Service) finish(ctx context.Context, shard uint32, fence uint64) error 
 		// New replicas then start with the new configuration, and not with one in which they voted. They would still need a
 		// unanimous election, so a full or damaged disk does not keep the shard from serving.
 		s.node.Checkpoint(shard)
-		_, err = s.applyOp(ctx, cluster.EndRecovery{Shard: shard, Fence: fence})
+		_, err = s.applyOp(ctx, metadata.EndRecovery{Shard: shard, Fence: fence})
 	}
 	if err == nil {
 		s.log.Warn("the shard has been recovered, and serves clients again", "event", "recovery", "shard", shard, "source", string(now.Recovery.Source))
@@ -173,7 +174,7 @@ func (s *Service) finish(ctx context.Context, shard uint32, fence uint64) error 
 }
 
 // prepare logs the entries that must precede those of clients.
-func (s *Service) prepare(ctx context.Context, d *cluster.Document, sh *local.Shard) error {
+func (s *Service) prepare(ctx context.Context, d *metadata.Cluster, sh *local.Shard) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(sh.Ctx, cancel)()
@@ -186,13 +187,13 @@ func (s *Service) prepare(ctx context.Context, d *cluster.Document, sh *local.Sh
 	if err := sh.Engine.Settle(); err != nil {
 		return err
 	}
-	a := alignment{md: d, shard: d.Shard(sh.ID), keys: sh.Engine.Keys(), log: cluster.GroupLog{Group: sh.Group, Loop: local.BackgroundLoop}}
+	a := alignment{md: d, shard: d.Shard(sh.ID), keys: sh.Engine.Keys(), log: control.GroupLog{Group: sh.Group, Loop: local.BackgroundLoop}}
 	if a.shard.OmitsKeys && !a.keys.OmitsKeys() { // the state is empty, or precedes the shard's first command
 		if _, err := a.propose(ctx, command.OmitKeysArgs()); err != nil {
 			return err
 		}
 	}
-	if a.shard.Recovery.Source == cluster.FromNothing {
+	if a.shard.Recovery.Source == metadata.FromNothing {
 		if err := s.restoreDefinitions(ctx, &a, sh); err != nil {
 			return fmt.Errorf("copy the functions, indexes and feeds: %w", err)
 		}
@@ -204,7 +205,7 @@ func (s *Service) prepare(ctx context.Context, d *cluster.Document, sh *local.Sh
 	return err
 }
 
-func (s *Service) applyOp(ctx context.Context, o cluster.Op) (*cluster.View, error) {
+func (s *Service) applyOp(ctx context.Context, o metadata.Op) (*metadata.View, error) {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	return s.node.Meta().Do(ctx, o)

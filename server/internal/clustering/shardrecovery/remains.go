@@ -9,14 +9,15 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
-// Remains implements cluster.Recoveries.
-func (s *Service) Remains(shards []uint32) (cluster.NodeRemains, error) {
-	all := cluster.NodeRemains{Node: s.node.Self().ID, Replicas: map[uint32]cluster.ReplicaRemains{}}
+// Remains implements control.Recoveries.
+func (s *Service) Remains(shards []uint32) (status.NodeRemains, error) {
+	all := status.NodeRemains{Node: s.node.Self().ID, Replicas: map[uint32]status.ReplicaRemains{}}
 	stored, err := s.node.Dir().ShardIDs()
 	switch {
 	case err != nil:
@@ -42,8 +43,8 @@ func (s *Service) Remains(shards []uint32) (cluster.NodeRemains, error) {
 }
 
 // replicaRemains describes a replica that has a store here.
-func (s *Service) replicaRemains(shard uint32) cluster.ReplicaRemains {
-	r := cluster.ReplicaRemains{ShardState: s.lastEntry(shard), Fenced: !s.MayOpen(shard)}
+func (s *Service) replicaRemains(shard uint32) status.ReplicaRemains {
+	r := status.ReplicaRemains{ShardState: s.lastEntry(shard), Fenced: !s.MayOpen(shard)}
 	sh := s.replica(shard)
 	if sh == nil {
 		return r
@@ -60,7 +61,7 @@ func (s *Service) replicaRemains(shard uint32) cluster.ReplicaRemains {
 const maxSearchedEntries = 256
 
 // lastEntry returns the end of the node's log of a shard. Its index is 0 if that is empty or unreadable.
-func (s *Service) lastEntry(shard uint32) (last cluster.ShardState) {
+func (s *Service) lastEntry(shard uint32) (last status.ShardState) {
 	log := s.node.Log().Shard(uint64(shard))
 	index, err := log.LastIndex()
 	if err != nil || index == 0 {
@@ -70,7 +71,7 @@ func (s *Service) lastEntry(shard uint32) (last cluster.ShardState) {
 	if err != nil {
 		return last
 	}
-	last = cluster.ShardState{Index: index, Term: term}
+	last = status.ShardState{Index: index, Term: term}
 	for ; index > 0 && last.Index-index < maxSearchedEntries; index-- {
 		var l raft.Log
 		if log.GetLog(index, &l) != nil {
@@ -84,31 +85,31 @@ func (s *Service) lastEntry(shard uint32) (last cluster.ShardState) {
 	return last
 }
 
-// Predecessor implements cluster.Recoveries.
+// Predecessor implements control.Recoveries.
 func (s *Service) Predecessor() string { return s.node.Origin().Cluster }
 
-// FindBackup implements cluster.Recoveries. A cluster that larder cluster recover has created may have no backup of its own yet.
-func (s *Service) FindBackup(ctx context.Context, shard uint32) (cluster.ArchivedState, error) {
+// FindBackup implements control.Recoveries. A cluster that larder cluster recover has created may have no backup of its own yet.
+func (s *Service) FindBackup(ctx context.Context, shard uint32) (status.ArchivedState, error) {
 	plan, err := s.planRestore(ctx, shard)
 	if errors.Is(err, backup.ErrNoBackup) {
 		err = absent{err}
 	}
 	if err != nil {
-		return cluster.ArchivedState{}, err
+		return status.ArchivedState{}, err
 	}
 	last := plan.Shards[0].End()
-	state := cluster.ArchivedState{Cluster: plan.Backup.Cluster, Backup: plan.Backup.Name}
-	state.ShardState = cluster.ShardState{Index: last.Index, Term: last.Term, Time: plan.Clock()}
+	state := status.ArchivedState{Cluster: plan.Backup.Cluster, Backup: plan.Backup.Name}
+	state.ShardState = status.ShardState{Index: last.Index, Term: last.Term, Time: plan.Clock()}
 	if err := plan.Shortfall(); err != nil {
 		state.Shortfall = background.OneLine(err.Error())
 	}
 	return state, nil
 }
 
-// absent is an error that matches cluster.ErrRefused.
+// absent is an error that matches metadata.ErrRefused.
 type absent struct{ error }
 
-func (absent) Is(target error) bool { return target == cluster.ErrRefused }
+func (absent) Is(target error) bool { return target == metadata.ErrRefused }
 
 // planRestore plans the restore of one shard. If the node does not know the cluster's origin, the location must.
 func (s *Service) planRestore(ctx context.Context, shard uint32) (*backup.Plan, error) {

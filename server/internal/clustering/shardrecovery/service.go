@@ -25,7 +25,8 @@ import (
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/internal/lock"
@@ -38,16 +39,16 @@ import (
 // Node is what a Service needs of its node.
 type Node interface {
 	// Self returns the node's entry in the metadata.
-	Self() cluster.Node
+	Self() metadata.Node
 	// ClusterID returns the ID of the node's cluster, and Origin the cluster which it has replaced, as far as the node knows it.
 	ClusterID() string
-	Origin() cluster.Origin
+	Origin() metadata.Origin
 	// View returns the node's copy of the cluster metadata, or nil if it has none yet.
-	View() *cluster.View
+	View() *metadata.View
 	// Meta returns nil until the meta group is open. HasLatestMetadata reports whether that group follows a leader closely.
-	Meta() *cluster.Meta
+	Meta() *control.Meta
 	HasLatestMetadata() bool
-	Client() *cluster.Client
+	Client() *control.Client
 	// NewTask returns a task of the node's scheduler.
 	NewTask(work.Kind) *work.Task
 
@@ -56,7 +57,7 @@ type Node interface {
 	Stable(group uint32) raft.StableStore
 	// WithEngine opens the store in a subdirectory without Raft, calls use, and closes it.
 	WithEngine(name string, use func(*engine.Engine) error) error
-	// OpenLocation opens backup-to for reading. The error wraps cluster.ErrRefused if that is not set.
+	// OpenLocation opens backup-to for reading. The error wraps metadata.ErrRefused if that is not set.
 	OpenLocation(ctx context.Context) (*backup.Location, error)
 
 	// Replicas returns the open shards, without the meta group.
@@ -71,7 +72,7 @@ type Node interface {
 	Wake()
 }
 
-// Service fences a node's replicas, and prepares the shards that the node has to recover. It implements cluster.Recoveries.
+// Service fences a node's replicas, and prepares the shards that the node has to recover. It implements control.Recoveries.
 type Service struct {
 	node    Node
 	log     *slog.Logger
@@ -107,7 +108,7 @@ func New(node Node, log *slog.Logger) *Service {
 // Wait waits for the jobs, after the context of Reconcile has ended.
 func (s *Service) Wait() { s.running.Wait() }
 
-// Troubles implements cluster.Recoveries.
+// Troubles implements control.Recoveries.
 func (s *Service) Troubles() map[uint32]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -116,7 +117,7 @@ func (s *Service) Troubles() map[uint32]string {
 
 // Reconcile closes the replicas that are fenced, and starts the jobs that v demands. v may be outdated. Only the goroutine that
 // opens the node's replicas may call it.
-func (s *Service) Reconcile(ctx context.Context, v *cluster.View) error {
+func (s *Service) Reconcile(ctx context.Context, v *metadata.View) error {
 	if err := s.LearnFences(v); err != nil || len(s.known()) == 0 {
 		return err
 	}
@@ -152,7 +153,7 @@ func (s *Service) Reconcile(ctx context.Context, v *cluster.View) error {
 }
 
 // cancelObsoleteJobs cancels the jobs whose recovery has been replaced, or whose shard was removed during it.
-func (s *Service) cancelObsoleteJobs(v *cluster.View) {
+func (s *Service) cancelObsoleteJobs(v *metadata.View) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, j := range s.mu.jobs {

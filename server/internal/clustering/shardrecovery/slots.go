@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 )
@@ -25,10 +26,10 @@ import (
 
 // alignment changes the slots of a shard that serves no client and no migration. It can be repeated after any interruption.
 type alignment struct {
-	md    *cluster.Document
-	shard *cluster.Shard
+	md    *metadata.Cluster
+	shard *metadata.Shard
 	keys  *keyspace.Keyspace
-	log   cluster.ShardLog
+	log   control.ShardLog
 }
 
 func (a *alignment) run(ctx context.Context) error {
@@ -65,19 +66,19 @@ func (a *alignment) propose(ctx context.Context, args [][]byte) (int64, error) {
 type tableAlignment struct {
 	*alignment
 	databases keyspace.DatabaseSet
-	handovers []cluster.Migration // from or to the shard; the driver has yet to hand their slots over
-	flipped   []cluster.Migration // to the shard
-	keeps     [cluster.Slots]bool // the slots that the shard owns, before it freezes any
+	handovers []metadata.Migration // from or to the shard; the driver has yet to hand their slots over
+	flipped   []metadata.Migration // to the shard
+	keeps     [metadata.Slots]bool // the slots that the shard owns, before it freezes any
 }
 
 func (a *alignment) forDatabases(databases keyspace.DatabaseSet) *tableAlignment {
 	t := &tableAlignment{alignment: a, databases: databases}
 	t.keep(a.md.SlotsIn(databases.First(), a.shard), func(uint16) bool { return true })
 	for _, m := range a.md.Migrations {
-		if m.State == cluster.MigrationFlipped && m.To == a.shard.ID && m.Databases.OrAll().Overlaps(databases) {
+		if m.State == metadata.MigrationFlipped && m.To == a.shard.ID && m.Databases.OrAll().Overlaps(databases) {
 			t.flipped = append(t.flipped, m)
 		}
-		if m.State != cluster.MigrationOwned || !m.Databases.OrAll().Overlaps(databases) || m.From != a.shard.ID && m.To != a.shard.ID {
+		if m.State != metadata.MigrationOwned || !m.Databases.OrAll().Overlaps(databases) || m.From != a.shard.ID && m.To != a.shard.ID {
 			continue
 		}
 		t.handovers = append(t.handovers, m)
@@ -90,7 +91,7 @@ func (a *alignment) forDatabases(databases keyspace.DatabaseSet) *tableAlignment
 }
 
 // keep sets t.keeps for some slots.
-func (t *tableAlignment) keep(ranges []cluster.Range, condition func(slot uint16) bool) {
+func (t *tableAlignment) keep(ranges []metadata.Range, condition func(slot uint16) bool) {
 	for _, r := range ranges {
 		for slot := r.From; slot <= r.To; slot++ {
 			t.keeps[slot] = condition(slot)
@@ -101,7 +102,7 @@ func (t *tableAlignment) keep(ranges []cluster.Range, condition func(slot uint16
 func (t *tableAlignment) table() *keyspace.SlotTable { return t.keys.SlotsOf(t.databases.First()) }
 
 // slots returns the slots in a state that the shard keeps, or does not keep.
-func (t *tableAlignment) slots(state keyspace.SlotState, kept bool) []cluster.Range {
+func (t *tableAlignment) slots(state keyspace.SlotState, kept bool) []metadata.Range {
 	table := t.table()
 	return keyspace.SlotsWhere(func(slot uint16) bool { return table.State(slot) == state && t.keeps[slot] == kept })
 }
@@ -154,7 +155,7 @@ func (t *tableAlignment) endMigration(ctx context.Context, id uint64) error {
 }
 
 // resumeHandover brings the slots of a committed migration into the state from which its driver continues.
-func (t *tableAlignment) resumeHandover(ctx context.Context, m *cluster.Migration) error {
+func (t *tableAlignment) resumeHandover(ctx context.Context, m *metadata.Migration) error {
 	switch {
 	case m.From == t.shard.ID:
 		return t.steps(ctx, m.ID, m.Slots, command.SlotsFreeze)
@@ -165,7 +166,7 @@ func (t *tableAlignment) resumeHandover(ctx context.Context, m *cluster.Migratio
 }
 
 // steps applies steps of a migration to some slots, in a new attempt. It repeats each until no work remains.
-func (t *tableAlignment) steps(ctx context.Context, id uint64, slots []cluster.Range, steps ...string) error {
+func (t *tableAlignment) steps(ctx context.Context, id uint64, slots []metadata.Range, steps ...string) error {
 	if len(slots) == 0 {
 		return nil
 	}

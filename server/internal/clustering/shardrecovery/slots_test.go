@@ -11,7 +11,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/agent"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -29,7 +31,7 @@ func check(t *testing.T, err error) {
 
 // moment is the state of a cluster of two shards: its metadata, and the log of each shard.
 type moment struct {
-	md   cluster.Document
+	md   metadata.Cluster
 	logs [2][][]byte
 }
 
@@ -62,10 +64,10 @@ func (c *twoShards) close() {
 }
 
 // View implements cluster.MigrationDocument.
-func (c *twoShards) View() *cluster.View { return cluster.NewView(new(c.md)) }
+func (c *twoShards) View() *metadata.View { return metadata.NewView(new(c.md)) }
 
 // Do implements cluster.MigrationDocument.
-func (c *twoShards) Do(_ context.Context, o cluster.Op) (*cluster.View, error) {
+func (c *twoShards) Do(_ context.Context, o metadata.Op) (*metadata.View, error) {
 	next, err := o.Apply(c.md)
 	if err != nil {
 		return nil, err
@@ -75,7 +77,7 @@ func (c *twoShards) Do(_ context.Context, o cluster.Op) (*cluster.View, error) {
 	return c.View(), next.Validate()
 }
 
-func (c *twoShards) mustDo(o cluster.Op) {
+func (c *twoShards) mustDo(o metadata.Op) {
 	c.t.Helper()
 	_, err := c.Do(c.t.Context(), o)
 	check(c.t, err)
@@ -96,14 +98,14 @@ func (g directGroup) Propose(p *raftfsm.Proposal) {
 	p.Done(p, err)
 }
 
-func (c *twoShards) log(shard uint32) cluster.ShardLog {
-	return cluster.GroupLog{Group: directGroup{c, shard}}
+func (c *twoShards) log(shard uint32) control.ShardLog {
+	return control.GroupLog{Group: directGroup{c, shard}}
 }
 
 // movingKeys are in the slots that migrate, and stayingKey is in another slot of shard 1.
 var (
 	movingKeys  = []string{"{b}1", "{b}2"} // slot 3300
-	movingSlots = []cluster.Range{{From: 3000, To: 3999}}
+	movingSlots = []metadata.Range{{From: 3000, To: 3999}}
 )
 
 const stayingKey = "{c}" // slot 7365
@@ -128,29 +130,29 @@ func (c *twoShards) finishMigrations() (err error) {
 		}
 		m := c.md.Migrations[0]
 		source := c.engines[m.From-1]
-		err = cluster.NewMigrator(cluster.MigratorOptions{Metadata: c, Source: c.log(m.From), ExportIn: source.SlotExportIn, Seed: source.Keys().Seed, Target: c.log}).Run(c.t.Context(), m.ID)
+		err = agent.NewMigrator(agent.MigratorOptions{Metadata: c, Source: c.log(m.From), ExportIn: source.SlotExportIn, Seed: source.Keys().Seed, Target: c.log}).Run(c.t.Context(), m.ID)
 	}
 	return err
 }
 
 // recordMigrations returns the moments of a migration from shard 1 to shard 2, and then those of one back.
 func recordMigrations(t *testing.T) []moment {
-	self := cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "a:1", Peer: "a:2", FeatureLevel: engine.FeatureLevel}
-	d, err := cluster.Found(strings.Repeat("c", 40), 1, self, 2, 1)
+	self := metadata.Node{ID: metadata.NodeID(strings.Repeat("a", 40)), Client: "a:1", Peer: "a:2", FeatureLevel: engine.FeatureLevel}
+	d, err := metadata.Found(strings.Repeat("c", 40), 1, self, 2, 1)
 	check(t, err)
 	c := startAt(t, moment{md: d})
 	defer c.close()
 	for _, s := range d.Shards {
 		_, err := c.log(s.ID).Propose(t.Context(), [][][]byte{command.SlotsArgs(command.SlotsDisown, 0, 0, s.Foreign())})
 		check(t, err)
-		c.mustDo(cluster.SetBorn{Shard: s.ID, Node: self.ID})
+		c.mustDo(metadata.SetBorn{Shard: s.ID, Node: self.ID})
 	}
 	for _, key := range append([]string{stayingKey}, movingKeys...) {
 		c.write(1, "SET", key, "value")
 	}
 	c.history = []moment{c.moment}
 	for from := uint32(1); from <= 2; from++ {
-		c.mustDo(cluster.MigrateSlots{From: from, To: 3 - from, Slots: movingSlots})
+		c.mustDo(metadata.MigrateSlots{From: from, To: 3 - from, Slots: movingSlots})
 		check(t, c.finishMigrations())
 	}
 	return c.history
@@ -160,17 +162,17 @@ func recordMigrations(t *testing.T) []moment {
 func TestSourceKeepsItsCopyUntilTheTargetIsArchived(t *testing.T) {
 	at := recordMigrations(t)[0]
 	c := startAt(t, at)
-	c.mustDo(cluster.MigrateSlots{From: 1, To: 2, Slots: movingSlots})
+	c.mustDo(metadata.MigrateSlots{From: 1, To: 2, Slots: movingSlots})
 	ctx, loseTarget := context.WithCancel(t.Context())
 	requests := 0
-	o := cluster.MigratorOptions{Metadata: c, Source: c.log(1), ExportIn: c.engines[0].SlotExportIn, Seed: c.engines[0].Keys().Seed, Target: c.log}
-	o.Archive = func(context.Context, uint32) (cluster.ArchiveProgress, error) {
+	o := agent.MigratorOptions{Metadata: c, Source: c.log(1), ExportIn: c.engines[0].SlotExportIn, Seed: c.engines[0].Keys().Seed, Target: c.log}
+	o.Archive = func(context.Context, uint32) (control.ArchiveProgress, error) {
 		if requests++; requests == 2 {
 			loseTarget()
 		}
-		return cluster.ArchiveProgress{Applied: 9, Archived: 8}, nil
+		return control.ArchiveProgress{Applied: 9, Archived: 8}, nil
 	}
-	if err := cluster.NewMigrator(o).Run(ctx, c.md.Migrations[0].ID); !errors.Is(err, context.Canceled) {
+	if err := agent.NewMigrator(o).Run(ctx, c.md.Migrations[0].ID); !errors.Is(err, context.Canceled) {
 		t.Fatalf("the migration has ended with %v, want it to wait for the archive", err)
 	}
 	lost := c.moment
@@ -188,14 +190,14 @@ func TestSourceKeepsItsCopyUntilTheTargetIsArchived(t *testing.T) {
 
 // recoverShard begins and ends the recovery of a shard.
 func (c *twoShards) recoverShard(id uint32) {
-	op, err := cluster.DecodeOp(fmt.Appendf(nil, `{"op":"recover-shards","args":{"shards":[{"shard":%d,"founder":%q,"recovery":{"source":"survivor"}}]}}`, id, c.md.Nodes[0].ID))
+	op, err := metadata.DecodeOp(fmt.Appendf(nil, `{"op":"recover-shards","args":{"shards":[{"shard":%d,"founder":%q,"recovery":{"source":"survivor"}}]}}`, id, c.md.Nodes[0].ID))
 	check(c.t, err)
 	c.mustDo(op)
 	for range 2 { // the founder may crash before it ends the recovery
 		a := alignment{md: new(c.md), shard: c.md.Shard(id), keys: c.engines[id-1].Keys(), log: c.log(id)}
 		check(c.t, a.run(c.t.Context()))
 	}
-	c.mustDo(cluster.EndRecovery{Shard: id, Fence: c.md.Shard(id).Fence})
+	c.mustDo(metadata.EndRecovery{Shard: id, Fence: c.md.Shard(id).Fence})
 }
 
 // owners returns the shards that serve a slot.
@@ -232,7 +234,7 @@ func TestRecoveryAtEveryStepOfMigrations(t *testing.T) {
 func testRecovery(t *testing.T, at moment, shard uint32, isComplete bool) {
 	c, slot := startAt(t, at), keyspace.Slot([]byte(movingKeys[0]))
 	defer c.close()
-	otherHasKeys := slices.ContainsFunc(at.md.Shard(3-shard).Slots, func(r cluster.Range) bool { return r.From <= slot && slot <= r.To })
+	otherHasKeys := slices.ContainsFunc(at.md.Shard(3-shard).Slots, func(r metadata.Range) bool { return r.From <= slot && slot <= r.To })
 	for _, m := range at.md.Migrations { // a source keeps its copy after the handover
 		otherHasKeys = otherHasKeys || m.To == shard && c.engines[m.From-1].CountKeysInSlot(0, slot) > 0
 	}

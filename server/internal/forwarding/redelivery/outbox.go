@@ -31,7 +31,8 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/lock"
 )
@@ -52,7 +53,7 @@ const (
 var errOtherNode = errors.New("the tickets belong to another node")
 
 // NodeHash returns the keyspace.Ticket.Node of a node.
-func NodeHash(id cluster.NodeID) uint64 { return xxh3.HashString(string(id)) }
+func NodeHash(id metadata.NodeID) uint64 { return xxh3.HashString(string(id)) }
 
 // Outbox records the outcomes of the tickets that one process has issued. Any goroutine may call its methods.
 type Outbox struct {
@@ -82,7 +83,7 @@ type Outbox struct {
 }
 
 // NewOutbox returns an empty outbox. random keeps its tickets apart from those of the node's earlier processes.
-func NewOutbox(node cluster.NodeID, random uint64) *Outbox {
+func NewOutbox(node metadata.NodeID, random uint64) *Outbox {
 	o := &Outbox{node: NodeHash(node), generationSize: generationSize}
 	o.mu.lastNumber = random >> 1
 	o.mu.journal.start = random>>1 + unknownPosition + 1
@@ -187,7 +188,7 @@ func (o *Outbox) stopAwaitingLocked(number uint64) {
 }
 
 // Answer answers a leader's query.
-func (o *Outbox) Answer(q cluster.DeliveryQuery) (report cluster.DeliveryReport, err error) {
+func (o *Outbox) Answer(q control.DeliveryQuery) (report control.DeliveryReport, err error) {
 	if !o.Issued(q.Node) {
 		return report, errOtherNode
 	}

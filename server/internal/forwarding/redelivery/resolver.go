@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -59,7 +59,7 @@ type Shard interface {
 type Resolver struct {
 	Shard Shard
 	// Ask sends a query to the node that it names.
-	Ask func(ctx context.Context, q cluster.DeliveryQuery) (cluster.DeliveryReport, error)
+	Ask func(ctx context.Context, q control.DeliveryQuery) (control.DeliveryReport, error)
 	// Returned is called with the number of elements that an entry has returned. silent reports that their node has not answered.
 	Returned func(elements int64, silent bool)
 }
@@ -134,7 +134,7 @@ func (r *Resolver) needsRound(x *issuer) bool {
 }
 
 // query sends one query, and counts its failure against the node.
-func (r *Resolver) query(ctx context.Context, x *issuer, q cluster.DeliveryQuery) (report cluster.DeliveryReport, answered bool) {
+func (r *Resolver) query(ctx context.Context, x *issuer, q control.DeliveryQuery) (report control.DeliveryReport, answered bool) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if x.failures == 0 {
@@ -143,7 +143,7 @@ func (r *Resolver) query(ctx context.Context, x *issuer, q cluster.DeliveryQuery
 	report, err := r.Ask(ctx, q)
 	if err != nil {
 		x.failures++
-		return cluster.DeliveryReport{}, false
+		return control.DeliveryReport{}, false
 	}
 	x.failures = 0
 	return report, true

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 )
@@ -27,7 +27,7 @@ type fakeShard struct {
 	latency        time.Duration // of Propose
 	largestCommand int           // in receipts
 	askedTickets   int
-	onQuery        func(q cluster.DeliveryQuery) // called before the answer; may be nil
+	onQuery        func(q control.DeliveryQuery) // called before the answer; may be nil
 }
 
 func startResolver(t *testing.T, outboxes ...*Outbox) *fakeShard {
@@ -53,7 +53,7 @@ func (s *fakeShard) locked(do func()) {
 	do()
 }
 
-func (s *fakeShard) ask(ctx context.Context, q cluster.DeliveryQuery) (cluster.DeliveryReport, error) {
+func (s *fakeShard) ask(ctx context.Context, q control.DeliveryQuery) (control.DeliveryReport, error) {
 	var o *Outbox
 	s.locked(func() {
 		o = s.nodes[q.Node]
@@ -64,7 +64,7 @@ func (s *fakeShard) ask(ctx context.Context, q cluster.DeliveryQuery) (cluster.D
 	})
 	if o == nil {
 		<-ctx.Done()
-		return cluster.DeliveryReport{}, errors.New("no answer")
+		return control.DeliveryReport{}, errors.New("no answer")
 	}
 	return o.Answer(q)
 }
@@ -325,7 +325,7 @@ func TestCancellationWithinARoundKeepsTheOrder(t *testing.T) {
 		s := startResolver(t, o)
 		tickets := s.popMany(o, maxNotesPerEntry+10)
 		s.locked(func() {
-			s.onQuery = func(q cluster.DeliveryQuery) {
+			s.onQuery = func(q control.DeliveryQuery) {
 				if len(q.Tickets) == 10 {
 					o.Cancel(tickets...)
 				}

@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -97,7 +97,7 @@ func (r *round) recheckPassed(ctx context.Context) bool {
 		if r.postponed || x.postponements >= maxPostponements {
 			break
 		}
-		report, ok := r.query(ctx, x, cluster.DeliveryQuery{Node: x.node, Tickets: tickets})
+		report, ok := r.query(ctx, x, control.DeliveryQuery{Node: x.node, Tickets: tickets})
 		if !ok {
 			return false
 		}
@@ -107,12 +107,12 @@ func (r *round) recheckPassed(ctx context.Context) bool {
 }
 
 // ask queries the node about the tickets of some notes. The report of a silent node is empty.
-func (r *round) ask(ctx context.Context, notes []keyspace.PopNote) (report cluster.DeliveryReport, ok bool) {
+func (r *round) ask(ctx context.Context, notes []keyspace.PopNote) (report control.DeliveryReport, ok bool) {
 	if r.silent {
 		return report, true
 	}
 	x := r.issuer
-	q := cluster.DeliveryQuery{Node: x.node, Forget: r.forget[:min(len(r.forget), maxNotesPerEntry)]}
+	q := control.DeliveryQuery{Node: x.node, Forget: r.forget[:min(len(r.forget), maxNotesPerEntry)]}
 	r.forget = r.forget[len(q.Forget):]
 	for _, n := range notes {
 		q.Tickets = append(q.Tickets, n.Number())
@@ -127,7 +127,7 @@ func (r *round) ask(ctx context.Context, notes []keyspace.PopNote) (report clust
 
 // noteChanges unparks the notes whose tickets have changed. The round may have passed them. If they must return, older elements
 // therefore wait for the next round.
-func (r *round) noteChanges(c *cluster.DeliveryChanges) {
+func (r *round) noteChanges(c *control.DeliveryChanges) {
 	x, unparked := r.issuer, 0
 	x.position = c.Next
 	if c.Unknown {

@@ -4,7 +4,7 @@ import (
 	"math/bits"
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/internal/tables"
 )
 
@@ -100,9 +100,9 @@ func (j *journal) add(number uint64, cancelled bool) {
 }
 
 // changesSince returns the changes from a position on.
-func (j *journal) changesSince(position uint64) *cluster.DeliveryChanges {
+func (j *journal) changesSince(position uint64) *control.DeliveryChanges {
 	if position < j.start || position > j.end() || j.end()-position > maxChanges {
-		return &cluster.DeliveryChanges{Next: j.end(), Unknown: true, Cancelled: true}
+		return &control.DeliveryChanges{Next: j.end(), Unknown: true, Cancelled: true}
 	}
-	return &cluster.DeliveryChanges{Next: j.end(), Tickets: slices.Clone(j.numbers[position-j.start:]), Cancelled: j.afterLastLoss > position}
+	return &control.DeliveryChanges{Next: j.end(), Tickets: slices.Clone(j.numbers[position-j.start:]), Cancelled: j.afterLastLoss > position}
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/rights"
@@ -27,7 +27,7 @@ type Probe struct {
 	command  *route.Command
 	db       int
 	declared route.Footprint
-	counted  []cluster.TrafficClass
+	counted  []status.TrafficClass
 }
 
 // NewProbe returns the probe for a user's command with the given plan, outside a check.
@@ -43,7 +43,7 @@ func CountRefusal(r *Recorder, user string, c *route.Command, p *route.Plan) {
 }
 
 // ClassifyBlocked passes the classes of a user's blocked command to add.
-func ClassifyBlocked(user string, c route.Call, add func(cluster.TrafficClass)) {
+func ClassifyBlocked(user string, c route.Call, add func(status.TrafficClass)) {
 	var p route.Plan
 	apartRouter().Command(&p, c)
 	(&Probe{user: user, command: c.Command}).count(&p, add)
@@ -74,9 +74,9 @@ func DatabasesOfTransaction(calls []route.Call) (databases keyspace.DatabaseSet)
 }
 
 // count passes the classes of a plan to add, except those that it has passed before.
-func (x *Probe) count(p *route.Plan, add func(cluster.TrafficClass)) {
+func (x *Probe) count(p *route.Plan, add func(status.TrafficClass)) {
 	label := func(name string) string { return strings.ToUpper(strings.ReplaceAll(name, "|", " ")) }
-	c := cluster.TrafficClass{Dependency: p.Needs, DB: p.DB, Command: label(x.command.Name), User: x.user}
+	c := status.TrafficClass{Dependency: p.Needs, DB: p.DB, Command: label(x.command.Name), User: x.user}
 	others := keyspace.DatabasesOf(0)
 	switch {
 	case p.Needs == "":
@@ -158,7 +158,7 @@ func (o *Observer) Observe(w *Watch, r *Request) *Probe {
 		o.watched = nil
 	}
 	if r.IsBackup {
-		w.Count(cluster.TrafficClass{Dependency: command.RDBBackup, Command: name, User: r.User})
+		w.Count(status.TrafficClass{Dependency: command.RDBBackup, Command: name, User: r.User})
 	}
 	probe := NewProbe(r.User, r.Command, &p)
 	probe.watch = w

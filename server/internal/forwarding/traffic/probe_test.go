@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
@@ -21,7 +21,7 @@ type check struct {
 
 func startCheck() *check {
 	c := &check{}
-	c.recorder.Answer(cluster.TrafficRequest{Databases: keyspace.DatabasesOf(0), Reset: true, Watch: time.Hour})
+	c.recorder.Answer(control.TrafficRequest{Databases: keyspace.DatabasesOf(0), Reset: true, Watch: time.Hour})
 	return c
 }
 
@@ -46,7 +46,7 @@ func (c *check) send(line string, queued ...route.Call) *Probe {
 // want checks the commands of the counted classes, each of which must have counted once.
 func (c *check) want(t *testing.T, commands ...string) {
 	t.Helper()
-	counts := c.recorder.Answer(cluster.TrafficRequest{Databases: keyspace.DatabasesOf(0)}).Counts
+	counts := c.recorder.Answer(control.TrafficRequest{Databases: keyspace.DatabasesOf(0)}).Counts
 	var got []string
 	for _, x := range counts {
 		got = append(got, slices.Repeat([]string{x.Command}, int(x.Count))...)

@@ -1,5 +1,5 @@
 // Package traffic counts the requests of a node that depend on the placement of databases, for the check before a move or a
-// spread (cluster/traffic.go). Outside a watch, a request costs one atomic load. Refused requests are always counted.
+// spread (cluster/status/traffic.go). Outside a watch, a request costs one atomic load. Refused requests are always counted.
 package traffic
 
 import (
@@ -7,7 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/lock"
 )
@@ -24,8 +26,8 @@ type Recorder struct {
 
 	mu struct {
 		lock.Leaf
-		counts   map[cluster.TrafficClass]int64
-		refusals map[cluster.TrafficClass]refusals
+		counts   map[status.TrafficClass]int64
+		refusals map[status.TrafficClass]refusals
 	}
 }
 
@@ -38,7 +40,7 @@ type refusals struct {
 const refusalMemory = 24 * time.Hour
 
 // CountRefusal counts a request that has failed because of the current placement.
-func (r *Recorder) CountRefusal(c cluster.TrafficClass) {
+func (r *Recorder) CountRefusal(c status.TrafficClass) {
 	r.Refused.Add(1)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -47,9 +49,9 @@ func (r *Recorder) CountRefusal(c cluster.TrafficClass) {
 }
 
 // counterFor returns the key under which a class is counted, and creates the map if necessary.
-func counterFor[V any](counters *map[cluster.TrafficClass]V, c cluster.TrafficClass) cluster.TrafficClass {
+func counterFor[V any](counters *map[status.TrafficClass]V, c status.TrafficClass) status.TrafficClass {
 	if *counters == nil {
-		*counters = map[cluster.TrafficClass]V{}
+		*counters = map[status.TrafficClass]V{}
 	}
 	if _, known := (*counters)[c]; !known && len(*counters) >= maxClasses {
 		c.Command, c.User = "", ""
@@ -60,7 +62,7 @@ func counterFor[V any](counters *map[cluster.TrafficClass]V, c cluster.TrafficCl
 // Watch is a period in which requests are counted. It is immutable.
 type Watch struct {
 	recorder  *Recorder
-	databases cluster.DatabaseSet
+	databases metadata.DatabaseSet
 	end       time.Time
 }
 
@@ -89,7 +91,7 @@ func (w *Watch) CountRequest(db int) {
 }
 
 // Count counts a request with a dependency, if that concerns the watched databases.
-func (w *Watch) Count(c cluster.TrafficClass) {
+func (w *Watch) Count(c status.TrafficClass) {
 	if !c.Concerns(w.databases) {
 		return
 	}
@@ -101,11 +103,11 @@ func (w *Watch) Count(c cluster.TrafficClass) {
 }
 
 // Answer resets the counts and starts a watch as q demands, and returns the counts. Concurrent watches are merged.
-func (r *Recorder) Answer(q cluster.TrafficRequest) (t cluster.NodeTraffic) {
+func (r *Recorder) Answer(q control.TrafficRequest) (t control.NodeTraffic) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if q.Reset {
-		maps.DeleteFunc(r.mu.counts, func(c cluster.TrafficClass, _ int64) bool { return c.Concerns(q.Databases) })
+		maps.DeleteFunc(r.mu.counts, func(c status.TrafficClass, _ int64) bool { return c.Concerns(q.Databases) })
 		for db := range q.Databases.All() {
 			r.requests[db].Store(0)
 		}
@@ -124,12 +126,12 @@ func (r *Recorder) Answer(q cluster.TrafficRequest) (t cluster.NodeTraffic) {
 	}
 	for c, n := range r.mu.counts {
 		if c.Concerns(q.Databases) {
-			t.Counts = append(t.Counts, cluster.TrafficCount{TrafficClass: c, Count: n})
+			t.Counts = append(t.Counts, status.TrafficCount{TrafficClass: c, Count: n})
 		}
 	}
-	maps.DeleteFunc(r.mu.refusals, func(_ cluster.TrafficClass, x refusals) bool { return time.Since(x.last) > refusalMemory })
+	maps.DeleteFunc(r.mu.refusals, func(_ status.TrafficClass, x refusals) bool { return time.Since(x.last) > refusalMemory })
 	for c, x := range r.mu.refusals {
-		t.Refusals = append(t.Refusals, cluster.RefusedRequests{TrafficCount: cluster.TrafficCount{TrafficClass: c, Count: x.count}, AgeSeconds: int64(time.Since(x.last).Seconds())})
+		t.Refusals = append(t.Refusals, status.RefusedRequests{TrafficCount: status.TrafficCount{TrafficClass: c, Count: x.count}, AgeSeconds: int64(time.Since(x.last).Seconds())})
 	}
 	return t
 }

@@ -6,7 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 )
@@ -17,19 +18,19 @@ func TestCountsOutliveTheWatchUntilTheirDatabaseIsReset(t *testing.T) {
 		if r.Watching() != nil {
 			t.Fatal("a new recorder is watching")
 		}
-		r.Answer(cluster.TrafficRequest{Databases: keyspace.DatabasesOf(1), Watch: time.Minute})
-		r.Answer(cluster.TrafficRequest{Databases: keyspace.DatabasesOf(2), Watch: time.Second})
+		r.Answer(control.TrafficRequest{Databases: keyspace.DatabasesOf(1), Watch: time.Minute})
+		r.Answer(control.TrafficRequest{Databases: keyspace.DatabasesOf(2), Watch: time.Second})
 		time.Sleep(30 * time.Second)
 		for db := range 4 {
 			r.Watching().CountRequest(db)
-			r.Watching().Count(cluster.TrafficClass{Dependency: command.CrossSlotCommand, DB: db})
+			r.Watching().Count(status.TrafficClass{Dependency: command.CrossSlotCommand, DB: db})
 		}
 		time.Sleep(31 * time.Second)
 		if r.Watching() != nil {
 			t.Error("the watch has not ended")
 		}
-		r.Answer(cluster.TrafficRequest{Databases: keyspace.DatabasesOf(2), Reset: true})
-		got := r.Answer(cluster.TrafficRequest{Databases: keyspace.AllDatabases()})
+		r.Answer(control.TrafficRequest{Databases: keyspace.DatabasesOf(2), Reset: true})
+		got := r.Answer(control.TrafficRequest{Databases: keyspace.AllDatabases()})
 		if got.Requests != 1 || len(got.Counts) != 1 || got.Counts[0].DB != 1 {
 			t.Errorf("got %+v, want one request in database 1", got)
 		}
@@ -38,10 +39,10 @@ func TestCountsOutliveTheWatchUntilTheirDatabaseIsReset(t *testing.T) {
 
 func TestCountersAreBoundedAndLoseNoRequest(t *testing.T) {
 	var r Recorder
-	all := cluster.TrafficRequest{Databases: keyspace.AllDatabases(), Watch: time.Hour}
+	all := control.TrafficRequest{Databases: keyspace.AllDatabases(), Watch: time.Hour}
 	r.Answer(all)
 	for i := range 3 * maxClasses {
-		r.Watching().Count(cluster.TrafficClass{Dependency: command.CrossSlotCommand, Command: "RENAME", User: strconv.Itoa(i)})
+		r.Watching().Count(status.TrafficClass{Dependency: command.CrossSlotCommand, Command: "RENAME", User: strconv.Itoa(i)})
 	}
 	counts, total := r.Answer(all).Counts, int64(0)
 	for _, c := range counts {

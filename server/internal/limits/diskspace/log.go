@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/limits/governor"
@@ -92,7 +92,7 @@ func (mgr *Manager) PinningShards() []uint64 {
 	// groups that can release them cheaply do that early.
 	early := mgr.AOF.Pinned(max(mgr.CheckpointLogBytes(v), 2*mgr.SegmentSize(v)) + kept)
 	for _, sh := range mgr.Shards.All() {
-		if id := uint64(sh.ID); slices.Contains(early, id) && !slices.Contains(pinned, id) && (sh.ID == cluster.MetaGroup || sh.isCheckpointed()) {
+		if id := uint64(sh.ID); slices.Contains(early, id) && !slices.Contains(pinned, id) && (sh.ID == metadata.MetaGroup || sh.isCheckpointed()) {
 			pinned = append(pinned, id)
 		}
 	}

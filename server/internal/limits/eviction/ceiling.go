@@ -7,7 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/limits/diskspace"
@@ -32,7 +33,7 @@ var noCeiling shardCeiling
 
 // neighborID identifies a neighbor until it gains or loses a replica.
 type neighborID struct {
-	node     cluster.NodeID
+	node     metadata.NodeID
 	replicas int
 }
 
@@ -68,9 +69,9 @@ func (sh *Shard) ceilingDebt(e *diskEviction) (bytes, pressure float64) {
 	return c.DiskDebt(e.debt, sh.sizeForCeiling(e.estimate), e.added)
 }
 
-// ReportUsage implements cluster.ControlOptions.Usage. It omits the replicas whose size is in doubt.
-func (ev *Evictor) ReportUsage() cluster.Usage {
-	u := cluster.Usage{DiskLimit: ev.Space.Decision().Bound, Log: ev.logAllowance.Load(), Replicas: map[uint32]cluster.ReplicaUsage{}}
+// ReportUsage implements control.Options.Usage. It omits the replicas whose size is in doubt.
+func (ev *Evictor) ReportUsage() control.Usage {
+	u := control.Usage{DiskLimit: ev.Space.Decision().Bound, Log: ev.logAllowance.Load(), Replicas: map[uint32]control.ReplicaUsage{}}
 	u.MemoryHasRoom = process.Uptime() >= time.Duration(ev.memoryFullUntil.Load())
 	ev.Shards.Each(func(sh *Shard) {
 		keys := sh.Engine.Keys()
@@ -78,7 +79,7 @@ func (ev *Evictor) ReportUsage() cluster.Usage {
 		if leader == "" || !sh.Group.IsCurrent() || sh.Engine.Behind() || keys.Freeing() || keys.Ownership().Any(keyspace.Importing) {
 			return
 		}
-		r := cluster.ReplicaUsage{Memory: keys.Used()}
+		r := control.ReplicaUsage{Memory: keys.Used()}
 		if ev.policy.Load().Evicts {
 			r.FeedMemory = sh.evictable.feeds.Load()
 		}
@@ -102,7 +103,7 @@ func (ev *Evictor) RenewCeilings(ctx context.Context) {
 		request, cancel := context.WithTimeout(ctx, governor.CeilingTimeout)
 		reports := ev.node.Neighbors().NeighborUsage(request, slices.Collect(maps.Keys(next)))
 		cancel()
-		var own cluster.Usage
+		var own control.Usage
 		if len(reports) > 0 {
 			own = ev.ReportUsage()
 		}
@@ -121,7 +122,7 @@ func (ev *Evictor) RenewCeilings(ctx context.Context) {
 }
 
 // fit lowers a new ceiling to fit one neighbor.
-func (c *shardCeiling) fit(shard uint32, own, neighbor cluster.Usage, previous *shardCeiling) {
+func (c *shardCeiling) fit(shard uint32, own, neighbor control.Usage, previous *shardCeiling) {
 	memory, disk := governor.Neighbor{Limit: neighbor.MemoryLimit}, governor.Neighbor{Limit: neighbor.DiskLimit, Log: neighbor.Log}
 	for id, r := range neighbor.Replicas {
 		if id != shard {

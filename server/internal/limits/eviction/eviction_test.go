@@ -4,12 +4,12 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
 func TestEvictionOrder(t *testing.T) {
-	p := &Policy{Evicts: true, evictsByDefault: true, databases: []cluster.DatabaseConfig{
+	p := &Policy{Evicts: true, evictsByDefault: true, databases: []metadata.DatabaseConfig{
 		{DB: 0, MaxBytes: 10000}, {DB: 1, Policy: "noeviction"}, {DB: 2, MaxBytes: 200}, {DB: 3, Policy: "volatile-lru"}, {DB: 6, Policy: "unknown"},
 	}}
 	var sizes []keyspace.DatabaseSize
@@ -38,7 +38,7 @@ func TestOvershootCountsOnlyGrowth(t *testing.T) {
 }
 
 func TestUnevictableBytes(t *testing.T) {
-	p := &Policy{Evicts: true, databases: []cluster.DatabaseConfig{{DB: 1, Policy: "allkeys-lru"}, {DB: 2, Policy: "volatile-lru"}}}
+	p := &Policy{Evicts: true, databases: []metadata.DatabaseConfig{{DB: 1, Policy: "allkeys-lru"}, {DB: 2, Policy: "volatile-lru"}}}
 	sizes := []keyspace.DatabaseSize{{Bytes: 1, Keys: 1}, {Bytes: 100, Keys: 1}, {Bytes: 4000, Keys: 3, Timed: 2, Remnants: 1}}
 	feed := keyspace.FeedStatus{FeedDefinition: keyspace.FeedDefinition{DB: 1}, Streams: []keyspace.FeedStreamStatus{{Bytes: 20}}}
 	if total, kept := unevictableBytes(p, sizes, []keyspace.FeedStatus{feed}, keyspace.DatabaseSet{}); total != 4101 || kept != 1021 {

@@ -20,7 +20,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -52,7 +52,7 @@ type Node interface {
 
 // Neighbors describes the nodes of followers that also hold other shards. membership.Member implements it.
 type Neighbors interface {
-	NeighborUsage(ctx context.Context, shards []uint32) map[uint32][]cluster.Usage
+	NeighborUsage(ctx context.Context, shards []uint32) map[uint32][]control.Usage
 	MaxNeighborShards(shard uint32) int
 }
 

@@ -3,7 +3,7 @@ package eviction
 import (
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
@@ -15,7 +15,7 @@ type Policy struct {
 	AllInMemory     bool // overflow no, or a tiny maxmemory
 	Evicts          bool // the policy of the node or of some database is not noeviction, and import-mode is off
 	evictsByDefault bool // maxmemory-policy is not noeviction
-	databases       []cluster.DatabaseConfig
+	databases       []metadata.DatabaseConfig
 	inDoubt         bool // databases may be outdated, so nothing is evicted
 	rule            keyspace.EvictionRule
 	LFU             front.LFU // parameters of the access counters, for the LFU policies
@@ -58,8 +58,8 @@ func (ev *Evictor) SetPolicy(v *config.Values) {
 }
 
 // Settings returns the settings of a database.
-func (p *Policy) Settings(db int) cluster.DatabaseConfig {
-	c, _ := cluster.FindDatabase(p.databases, db)
+func (p *Policy) Settings(db int) metadata.DatabaseConfig {
+	c, _ := metadata.FindDatabase(p.databases, db)
 	return c
 }
 
@@ -67,7 +67,7 @@ func (p *Policy) Settings(db int) cluster.DatabaseConfig {
 // remembered when they leave memory.
 func (p *Policy) RanksColdKeysBy(prefer keyspace.Preference) bool {
 	return p.Evicts && !p.AllInMemory && (p.evictsByDefault && p.rule.Prefer == prefer ||
-		slices.ContainsFunc(p.databases, func(c cluster.DatabaseConfig) bool {
+		slices.ContainsFunc(p.databases, func(c metadata.DatabaseConfig) bool {
 			d := p.database(c.DB)
 			return d.evicts && d.rule.Prefer == prefer
 		}))
@@ -82,7 +82,7 @@ type databasePolicy struct {
 
 // database returns the effective configuration of a database. An unknown policy evicts nothing.
 func (p *Policy) database(db int) databasePolicy {
-	c, _ := cluster.FindDatabase(p.databases, db)
+	c, _ := metadata.FindDatabase(p.databases, db)
 	if c.Policy == "" {
 		return databasePolicy{c.MaxBytes, p.evictsByDefault && p.Evicts, p.rule}
 	}
@@ -101,13 +101,13 @@ func (p *Policy) inShard(db int, claimed keyspace.DatabaseSet) databasePolicy {
 
 // CountsUses reports whether the policy of the node or of a database needs LFU access counters.
 func (p *Policy) CountsUses() bool {
-	return p.rule.Prefer == keyspace.LeastFrequent || slices.ContainsFunc(p.databases, func(c cluster.DatabaseConfig) bool {
+	return p.rule.Prefer == keyspace.LeastFrequent || slices.ContainsFunc(p.databases, func(c metadata.DatabaseConfig) bool {
 		return p.database(c.DB).rule.Prefer == keyspace.LeastFrequent
 	})
 }
 
 // hasOwnEvictingPolicy reports whether a database has a policy of its own that evicts.
-func hasOwnEvictingPolicy(c cluster.DatabaseConfig) bool {
+func hasOwnEvictingPolicy(c metadata.DatabaseConfig) bool {
 	return c.Policy != "" && c.Policy != config.NoEviction.String()
 }
 

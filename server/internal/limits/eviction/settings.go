@@ -3,7 +3,8 @@ package eviction
 import (
 	"log/slog"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/local"
@@ -23,12 +24,12 @@ type SettingsNode interface {
 	// ID returns the node's ID.
 	ID() string
 	// Metadata returns the node's copy of the cluster metadata, or nil.
-	Metadata() *cluster.Document
+	Metadata() *metadata.Cluster
 	// Meta returns the meta group.
-	Meta() *cluster.Meta
+	Meta() *control.Meta
 	// LocalLog returns the log of a local replica, or nil. LeaderLog proposes to a shard's leader on any node.
-	LocalLog(shard uint32) cluster.ShardLog
-	LeaderLog(shard uint32) cluster.ShardLog
+	LocalLog(shard uint32) control.ShardLog
+	LeaderLog(shard uint32) control.ShardLog
 	// RefreshPolicy applies the result of InForce, which may have changed.
 	RefreshPolicy()
 }
@@ -42,7 +43,7 @@ type Settings struct {
 }
 
 // databaseSettings returns the newest settings that the metadata d or a local shard has.
-func (svc *Settings) databaseSettings(d *cluster.Document) (list []keyspace.DatabaseSetting) {
+func (svc *Settings) databaseSettings(d *metadata.Cluster) (list []keyspace.DatabaseSetting) {
 	for _, sh := range svc.Shards.Local() {
 		list = keyspace.MergeSettings(list, sh.Engine.Keys().DatabaseSettings().List)
 	}
@@ -50,10 +51,10 @@ func (svc *Settings) databaseSettings(d *cluster.Document) (list []keyspace.Data
 }
 
 // Databases returns the databases that have settings, as far as this node knows.
-func (svc *Settings) Databases() (list []cluster.DatabaseConfig) {
+func (svc *Settings) Databases() (list []metadata.DatabaseConfig) {
 	if d := svc.Node.Metadata(); d != nil {
 		for _, s := range svc.databaseSettings(d) {
-			if c := cluster.ConfigOf(s); c != (cluster.DatabaseConfig{DB: s.DB}) {
+			if c := metadata.ConfigOf(s); c != (metadata.DatabaseConfig{DB: s.DB}) {
 				list = append(list, c)
 			}
 		}
@@ -63,18 +64,18 @@ func (svc *Settings) Databases() (list []cluster.DatabaseConfig) {
 
 // InForce returns the settings that this node enforces. While a directive is waiting to replace a database's
 // settings, no key is evicted that either would keep. current is false if the node has no metadata.
-func (svc *Settings) InForce() (list []cluster.DatabaseConfig, current bool) {
+func (svc *Settings) InForce() (list []metadata.DatabaseConfig, current bool) {
 	d := svc.Node.Metadata()
 	if d == nil {
 		return nil, false
 	}
 	list = svc.Databases()
 	for _, next := range svc.pendingDirectives(d) {
-		c, _ := cluster.FindDatabase(list, next.DB)
+		c, _ := metadata.FindDatabase(list, next.DB)
 		if c.MaxBytes = max(c.MaxBytes, next.MaxBytes) * min(c.MaxBytes, next.MaxBytes, 1); next.Policy != c.Policy && !evictsAllKeys(next.Policy) {
 			c.Policy = config.NoEviction.String()
 		}
-		list = cluster.ReplaceDatabase(list, c)
+		list = metadata.ReplaceDatabase(list, c)
 	}
 	return list, true
 }

@@ -10,7 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/tick"
@@ -28,20 +29,20 @@ const (
 )
 
 // directivesOp returns the operation that offers this node's db-config directives.
-func (svc *Settings) directivesOp() cluster.OfferDirectives {
-	o := cluster.OfferDirectives{Node: cluster.NodeID(svc.Node.ID())}
+func (svc *Settings) directivesOp() metadata.OfferDirectives {
+	o := metadata.OfferDirectives{Node: metadata.NodeID(svc.Node.ID())}
 	md := svc.Node.Metadata()
 	isFinalized := md != nil && md.RedeliversByDefault()
 	for _, d := range svc.Config.Load().DatabaseConfigs {
 		d.NoRedelivery = d.NoRedelivery && isFinalized // the directive counts as changed at the finalization
 		d.NoBackup = d.NoBackup && md != nil && md.RequireNoBackupLevel() == nil
-		o.Directives = append(o.Directives, cluster.DatabaseConfig(d))
+		o.Directives = append(o.Directives, metadata.DatabaseConfig(d))
 	}
 	return o
 }
 
 // pendingDirectives returns the directives that would change the settings in d, if the cluster accepted them now.
-func (svc *Settings) pendingDirectives(d *cluster.Document) []cluster.DatabaseConfig {
+func (svc *Settings) pendingDirectives(d *metadata.Cluster) []metadata.DatabaseConfig {
 	o := svc.directivesOp()
 	if len(o.Directives) == 0 {
 		return nil
@@ -50,9 +51,9 @@ func (svc *Settings) pendingDirectives(d *cluster.Document) []cluster.DatabaseCo
 	if err != nil {
 		return nil
 	}
-	return slices.DeleteFunc(o.Directives, func(c cluster.DatabaseConfig) bool {
-		old, _ := cluster.FindDatabase(d.Databases, c.DB)
-		next, _ := cluster.FindDatabase(after.Databases, c.DB)
+	return slices.DeleteFunc(o.Directives, func(c metadata.DatabaseConfig) bool {
+		old, _ := metadata.FindDatabase(d.Databases, c.DB)
+		next, _ := metadata.FindDatabase(after.Databases, c.DB)
 		return old == next
 	})
 }
@@ -68,7 +69,7 @@ func (svc *Settings) SyncAtStartup(ctx context.Context) {
 func (svc *Settings) Sync(ctx context.Context) {
 	for warned, reported := false, false; ; {
 		attempt, cancel := context.WithTimeout(ctx, SettingsTimeout)
-		if err := svc.syncOnce(attempt); errors.Is(err, cluster.ErrRefused) && !warned {
+		if err := svc.syncOnce(attempt); errors.Is(err, metadata.ErrRefused) && !warned {
 			warned = true
 			svc.Log.Warn("db-config has no effect yet, except that this node evicts no key against it", "reason", err)
 		} else if err == nil && !reported {
@@ -88,7 +89,7 @@ func (svc *Settings) Sync(ctx context.Context) {
 // reportOverriddenDirectives logs each db-config directive that differs from the settings of its database.
 func (svc *Settings) reportOverriddenDirectives() {
 	for _, directive := range svc.directivesOp().Directives {
-		if c, _ := cluster.FindDatabase(svc.Databases(), directive.DB); c != directive {
+		if c, _ := metadata.FindDatabase(svc.Databases(), directive.DB); c != directive {
 			svc.Log.Info("db-config is not applied, because the database has later settings; use DB.CONFIG to change them",
 				"database", c.DB, "maxbytes", c.MaxBytes, "policy", cmp.Or(c.Policy, config.DefaultPolicyName))
 		}
@@ -104,7 +105,7 @@ func (svc *Settings) syncOnce(ctx context.Context) error {
 		}
 		return svc.syncOnce(ctx)
 	}
-	adopt := cluster.AdoptDatabases{Settings: svc.databaseSettings(d)}
+	adopt := metadata.AdoptDatabases{Settings: svc.databaseSettings(d)}
 	if next, err := adopt.Apply(*d); err == nil && !reflect.DeepEqual(next.DatabaseRevisions, d.DatabaseRevisions) {
 		if _, err := meta.Do(ctx, adopt); err != nil {
 			return err
@@ -136,7 +137,7 @@ func (svc *Settings) LogNewSettings(sh *local.Shard, job *local.Job, defaultEvic
 }
 
 // logDatabaseSettings proposes settings to a shard, and waits until it has applied them.
-func logDatabaseSettings(ctx context.Context, log cluster.ShardLog, s keyspace.DatabaseSettings) error {
+func logDatabaseSettings(ctx context.Context, log control.ShardLog, s keyspace.DatabaseSettings) error {
 	replies, err := log.Propose(ctx, [][][]byte{command.DatabaseSettingsArgs(s)})
 	if err != nil || len(replies) == 0 {
 		return err
@@ -145,7 +146,7 @@ func logDatabaseSettings(ctx context.Context, log cluster.ShardLog, s keyspace.D
 }
 
 // logInAllShards returns when every shard of the metadata d has logged its settings, or has been removed.
-func (svc *Settings) logInAllShards(ctx context.Context, d *cluster.Document) error {
+func (svc *Settings) logInAllShards(ctx context.Context, d *metadata.Cluster) error {
 	s := keyspace.DatabaseSettings{List: d.DatabaseSettings(), DefaultEvicts: svc.Config.Load().MaxMemoryPolicy != config.NoEviction}
 	if len(s.List) == 0 {
 		return nil
@@ -180,7 +181,7 @@ func (svc *Settings) Configure(ctx context.Context, db int, s config.DatabaseSet
 		err = v.Metadata.RequireNoBackupLevel()
 	}
 	if err == nil {
-		o := cluster.ConfigureDatabase{DB: db, MaxBytes: s.MaxBytes, Policy: s.Policy, Redeliver: s.Redeliver}
+		o := metadata.ConfigureDatabase{DB: db, MaxBytes: s.MaxBytes, Policy: s.Policy, Redeliver: s.Redeliver}
 		if v.Metadata.RedeliversByDefault() { // until then, no is the default
 			o.NoRedelivery = s.NoRedelivery
 		}
@@ -193,7 +194,7 @@ func (svc *Settings) Configure(ctx context.Context, db int, s config.DatabaseSet
 		err = svc.logInAllShards(ctx, v.Metadata)
 	}
 	switch {
-	case errors.Is(err, cluster.ErrRefused):
+	case errors.Is(err, metadata.ErrRefused):
 		return err
 	case err != nil:
 		return fmt.Errorf("the change may not have been applied, so repeat it when a majority of the nodes is reachable: %w", err)

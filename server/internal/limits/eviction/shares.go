@@ -6,7 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/platform/process"
@@ -21,12 +22,12 @@ const maxRemoteSizesAge = 3 * time.Second
 
 // remoteSizes has the sizes that the meta group's leader has sent last. It is immutable.
 type remoteSizes struct {
-	shards     map[uint32]cluster.LimitedDatabases
+	shards     map[uint32]plan.LimitedDatabases
 	receivedAt time.Duration // uptime
 }
 
 // limitedSizes returns the sizes that count against the limits of databases, as far as they are known exactly.
-func (sh *Shard) limitedSizes(p *Policy) (l cluster.LimitedDatabases) {
+func (sh *Shard) limitedSizes(p *Policy) (l plan.LimitedDatabases) {
 	for _, c := range p.databases {
 		if c.MaxBytes == 0 {
 			continue
@@ -36,7 +37,7 @@ func (sh *Shard) limitedSizes(p *Policy) (l cluster.LimitedDatabases) {
 			continue
 		}
 		if l.Bytes == nil {
-			l = cluster.LimitedDatabases{Slots: map[int]int{}, Bytes: map[int]int64{}}
+			l = plan.LimitedDatabases{Slots: map[int]int{}, Bytes: map[int]int64{}}
 		}
 		if p.database(c.DB).evicts {
 			s.Bytes = max(s.Bytes-sh.databases.feedSurplus[c.DB].Load(), 0)
@@ -55,24 +56,24 @@ type shardUse struct {
 
 // databaseUses has the sizes of the limited databases in all shards. It is nil if no database has a limit.
 type databaseUses struct {
-	md   *cluster.Document  // nil if it is not known
+	md   *metadata.Cluster  // nil if it is not known
 	byDB map[int][]shardUse // ordered by the size per slot
 }
 
 // databaseUses returns the current sizes, or nil if there is nothing to share.
 func (ev *Evictor) databaseUses(p *Policy) *databaseUses {
-	if !slices.ContainsFunc(p.databases, func(c cluster.DatabaseConfig) bool { return c.MaxBytes > 0 }) {
+	if !slices.ContainsFunc(p.databases, func(c metadata.DatabaseConfig) bool { return c.MaxBytes > 0 }) {
 		return nil
 	}
 	d := ev.Settings.Node.Metadata()
 	if d == nil { // nothing is known about the other shards
 		return new(databaseUses)
 	}
-	var remote map[uint32]cluster.LimitedDatabases
+	var remote map[uint32]plan.LimitedDatabases
 	if r := ev.remoteSizes.Load(); r != nil && process.Uptime()-r.receivedAt <= maxRemoteSizesAge {
 		remote = r.shards
 	}
-	local := map[uint32]cluster.LimitedDatabases{}
+	local := map[uint32]plan.LimitedDatabases{}
 	ev.Shards.Each(func(sh *Shard) {
 		if len(d.Shards) > 1 && sh.isCurrent() {
 			local[sh.ID] = sh.limitedSizes(p)
@@ -83,7 +84,7 @@ func (ev *Evictor) databaseUses(p *Policy) *databaseUses {
 
 // newDatabaseUses combines the sizes of the local replicas with those of the others. It omits the shards whose slots have
 // changed since they were measured, or are changing.
-func newDatabaseUses(d *cluster.Document, local, remote map[uint32]cluster.LimitedDatabases) *databaseUses {
+func newDatabaseUses(d *metadata.Cluster, local, remote map[uint32]plan.LimitedDatabases) *databaseUses {
 	u := &databaseUses{md: d, byDB: map[int][]shardUse{}}
 	for i := range d.Shards {
 		id := d.Shards[i].ID
@@ -92,9 +93,9 @@ func newDatabaseUses(d *cluster.Document, local, remote map[uint32]cluster.Limit
 			sizes = remote[id]
 		}
 		for db, bytes := range sizes.Bytes {
-			slots := cluster.CountSlots(d.SlotsIn(db, &d.Shards[i]))
-			if slots > 0 && sizes.Slots[db] == slots && !slices.ContainsFunc(d.Migrations, func(m cluster.Migration) bool {
-				return m.State != cluster.MigrationCopying && (m.From == id || m.To == id) && m.Databases.OrAll().Has(db)
+			slots := metadata.CountSlots(d.SlotsIn(db, &d.Shards[i]))
+			if slots > 0 && sizes.Slots[db] == slots && !slices.ContainsFunc(d.Migrations, func(m metadata.Migration) bool {
+				return m.State != metadata.MigrationCopying && (m.From == id || m.To == id) && m.Databases.OrAll().Has(db)
 			}) {
 				u.byDB[db] = append(u.byDB[db], shardUse{id, slots, bytes})
 			}
@@ -113,7 +114,7 @@ func (u *databaseUses) slotsOf(shard uint32, db int) int {
 	if u.md == nil || u.md.Shard(shard) == nil {
 		return 0
 	}
-	return cluster.CountSlots(u.md.SlotsIn(db, u.md.Shard(shard)))
+	return metadata.CountSlots(u.md.SlotsIn(db, u.md.Shard(shard)))
 }
 
 // limitPart is a shard's part of a database's limit. It is immutable.

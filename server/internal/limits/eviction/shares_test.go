@@ -3,7 +3,8 @@ package eviction
 import (
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -13,7 +14,7 @@ func TestLimitIsSharedByUse(t *testing.T) {
 		name   string
 		evicts bool
 		others [3]int64
-		change func(*cluster.Document, map[uint32]cluster.LimitedDatabases)
+		change func(*metadata.Cluster, map[uint32]plan.LimitedDatabases)
 		want   int64
 	}{
 		{name: "one hash tag", want: limit},
@@ -24,20 +25,20 @@ func TestLimitIsSharedByUse(t *testing.T) {
 		{name: "a larger shard gives way", evicts: true, others: [3]int64{limit, 0, 97_000}, want: 450_000},
 		{name: "all are full", evicts: true, others: [3]int64{limit, limit, limit}, want: limit / 4},
 		{name: "measured before a migration", others: [3]int64{600_000}, want: limit,
-			change: func(_ *cluster.Document, sizes map[uint32]cluster.LimitedDatabases) {
-				sizes[2] = cluster.LimitedDatabases{Slots: map[int]int{0: slots + 1}, Bytes: sizes[2].Bytes}
+			change: func(_ *metadata.Cluster, sizes map[uint32]plan.LimitedDatabases) {
+				sizes[2] = plan.LimitedDatabases{Slots: map[int]int{0: slots + 1}, Bytes: sizes[2].Bytes}
 			}},
 		{name: "during a handover", others: [3]int64{600_000}, want: limit,
-			change: func(d *cluster.Document, _ map[uint32]cluster.LimitedDatabases) {
-				d.Migrations = []cluster.Migration{{From: 2, To: 1, State: cluster.MigrationOwned}}
+			change: func(d *metadata.Cluster, _ map[uint32]plan.LimitedDatabases) {
+				d.Migrations = []metadata.Migration{{From: 2, To: 1, State: metadata.MigrationOwned}}
 			}},
 		{name: "outdated metadata", others: [3]int64{600_000}, want: limit,
-			change: func(d *cluster.Document, _ map[uint32]cluster.LimitedDatabases) { d.Shards[0].Slots[0].To-- }},
+			change: func(d *metadata.Cluster, _ map[uint32]plan.LimitedDatabases) { d.Shards[0].Slots[0].To-- }},
 	} {
-		d, sizes := new(cluster.Document), map[uint32]cluster.LimitedDatabases{}
+		d, sizes := new(metadata.Cluster), map[uint32]plan.LimitedDatabases{}
 		for i, bytes := range append([]int64{123_456}, c.others[:]...) {
-			d.Shards = append(d.Shards, cluster.Shard{ID: uint32(i + 1), Slots: []cluster.Range{{From: uint16(i * slots), To: uint16((i+1)*slots - 1)}}})
-			sizes[uint32(i+1)] = cluster.LimitedDatabases{Slots: map[int]int{0: slots}, Bytes: map[int]int64{0: bytes}}
+			d.Shards = append(d.Shards, metadata.Shard{ID: uint32(i + 1), Slots: []metadata.Range{{From: uint16(i * slots), To: uint16((i+1)*slots - 1)}}})
+			sizes[uint32(i+1)] = plan.LimitedDatabases{Slots: map[int]int{0: slots}, Bytes: map[int]int64{0: bytes}}
 		}
 		if c.change != nil {
 			c.change(d, sizes)

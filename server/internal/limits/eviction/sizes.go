@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/platform/process"
@@ -20,26 +20,26 @@ var errMeasureTimeout = errors.New("the node is too busy to measure its shards")
 
 // sizeRequest asks MeasureShards for a report.
 type sizeRequest struct {
-	cluster.SizesRequest
-	result chan cluster.NodeSizes // has room for the result
+	plan.SizesRequest
+	result chan plan.NodeSizes // has room for the result
 }
 
 // ReportSizes measures the node's capacity and its replicas. It leaves the fields about the node's identity and health, and about
 // the archive, to the caller.
-func (ev *Evictor) ReportSizes(ctx context.Context, q cluster.SizesRequest) (cluster.NodeSizes, error) {
+func (ev *Evictor) ReportSizes(ctx context.Context, q plan.SizesRequest) (plan.NodeSizes, error) {
 	if q.Limited != nil {
 		ev.remoteSizes.Store(&remoteSizes{q.Limited, process.Uptime()})
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, measureTimeout, errMeasureTimeout)
 	defer cancel()
-	r := sizeRequest{q, make(chan cluster.NodeSizes, 1)}
+	r := sizeRequest{q, make(chan plan.NodeSizes, 1)}
 	for requests := ev.sizeRequests; ; requests = nil {
 		select {
 		case requests <- r:
 		case sizes := <-r.result:
 			return sizes, nil
 		case <-ctx.Done():
-			return cluster.NodeSizes{}, context.Cause(ctx)
+			return plan.NodeSizes{}, context.Cause(ctx)
 		}
 	}
 }
@@ -56,9 +56,9 @@ func (ev *Evictor) MeasureShards(ctx context.Context) {
 	}
 }
 
-func (ev *Evictor) measureNode(q cluster.SizesRequest) cluster.NodeSizes {
+func (ev *Evictor) measureNode(q plan.SizesRequest) plan.NodeSizes {
 	p, space := ev.policy.Load(), ev.Space.MeasureSpace(ev.Config.Load())
-	s := cluster.NodeSizes{Log: ev.logAllowance.Load(), Replicas: map[uint32]cluster.ReplicaSize{}}
+	s := plan.NodeSizes{Log: ev.logAllowance.Load(), Replicas: map[uint32]plan.ReplicaSize{}}
 	s.Capacity.Disk = space.Capacity(ev.Space.Decision().Bound, ev.Space.Usage())
 	var memory int64
 	ev.Shards.Each(func(sh *Shard) {
@@ -79,9 +79,9 @@ func (sh *Shard) isCurrent() bool {
 	return leader != "" && sh.Group.IsCurrent() && !sh.Engine.Behind()
 }
 
-func (sh *Shard) measure(p *Policy, q cluster.SizesRequest) cluster.ReplicaSize {
+func (sh *Shard) measure(p *Policy, q plan.SizesRequest) plan.ReplicaSize {
 	keys := sh.Engine.Keys()
-	r := cluster.ReplicaSize{Current: sh.isCurrent(), Requests: sh.requests.perSecond(process.Uptime()), Limited: sh.limitedSizes(p)}
+	r := plan.ReplicaSize{Current: sh.isCurrent(), Requests: sh.requests.perSecond(process.Uptime()), Limited: sh.limitedSizes(p)}
 	r.Leads = r.Current && sh.Group.CanRead()
 	var data int64
 	measured := true

@@ -3,32 +3,33 @@ package archiver
 import (
 	"context"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/status"
 )
 
-// Status implements cluster.Backups. Nodes other than the meta group's leader return the status that they last received
+// Status implements control.Backups. Nodes other than the meta group's leader return the status that they last received
 // from it.
-func (s *Service) Status() *cluster.BackupStatus {
+func (s *Service) Status() *status.BackupStatus {
 	if s.node.LeadsMeta() {
 		return s.scheduler.status()
 	}
 	return s.leaderStatus.Load()
 }
 
-// Pending implements cluster.AgentOptions.BackupPending. It must be called only while no slots are migrating.
+// Pending implements agent.Options.BackupPending. It must be called only while no slots are migrating.
 func (s *Service) Pending() bool { return s.scheduler.pending() }
 
 // SetLeaderStatus records the status that the meta group's leader has reported. It is nil without backups.
-func (s *Service) SetLeaderStatus(status *cluster.BackupStatus) {
-	s.leaderStatus.Store(status)
-	s.scheduler.noteLeaderStatus(status)
+func (s *Service) SetLeaderStatus(current *status.BackupStatus) {
+	s.leaderStatus.Store(current)
+	s.scheduler.noteLeaderStatus(current)
 }
 
-// List implements cluster.Backups.
-func (s *Service) List(ctx context.Context) ([]cluster.BackupReport, error) {
+// List implements control.Backups.
+func (s *Service) List(ctx context.Context) ([]status.BackupReport, error) {
 	b := s.scheduler
 	if b.config().To == "" {
-		return nil, cluster.ErrNoBackups
+		return nil, control.ErrNoBackups
 	}
 	ctx, done, err := s.beginLocationRequest(ctx)
 	if err != nil {
@@ -43,9 +44,9 @@ func (s *Service) List(ctx context.Context) ([]cluster.BackupReport, error) {
 	if err != nil {
 		return nil, err
 	}
-	list := []cluster.BackupReport{}
+	list := []status.BackupReport{}
 	for _, entry := range found {
-		r := cluster.BackupReport{Name: entry.Name, Bytes: entry.Stored, State: "whole"}
+		r := status.BackupReport{Name: entry.Name, Bytes: entry.Stored, State: "whole"}
 		if m := entry.Manifest; m != nil {
 			r.Begun, r.Shards, r.Keys = m.Begun, len(m.Shards), m.Keys()
 		}
@@ -60,12 +61,12 @@ func (s *Service) List(ctx context.Context) ([]cluster.BackupReport, error) {
 	return list, nil
 }
 
-// Begin implements cluster.Backups.
+// Begin implements control.Backups.
 func (s *Service) Begin(ctx context.Context) (string, error) {
 	return s.scheduler.requestBackup(ctx)
 }
 
-// Remove implements cluster.Backups.
+// Remove implements control.Backups.
 func (s *Service) Remove(ctx context.Context, name string) error {
 	ctx, done, err := s.beginLocationRequest(ctx)
 	if err != nil {
@@ -75,10 +76,10 @@ func (s *Service) Remove(ctx context.Context, name string) error {
 	return s.scheduler.remove(ctx, name)
 }
 
-// Logs implements cluster.Backups.
-func (s *Service) Logs() (list []cluster.ArchivedLog) {
+// Logs implements control.Backups.
+func (s *Service) Logs() (list []status.ArchivedLog) {
 	for _, l := range s.ArchivedLogs() {
-		out := cluster.ArchivedLog{Shard: l.Shard, Index: l.Index, Term: l.term, Needs: l.Needs, Behind: l.lagSeconds(), Error: l.Error}
+		out := status.ArchivedLog{Shard: l.Shard, Index: l.Index, Term: l.term, Needs: l.Needs, Behind: l.lagSeconds(), Error: l.Error}
 		if !l.Time.IsZero() {
 			out.Time = l.Time.UnixMilli()
 		}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -86,14 +86,14 @@ func (s *Service) ArchiveNow(a *Archive) (wait func(ctx context.Context) bool) {
 }
 
 // Progress is ArchiveNow for a caller that asks repeatedly. It returns when the log is archived, or ctx ends.
-func (s *Service) Progress(ctx context.Context, a *Archive) cluster.ArchiveProgress {
+func (s *Service) Progress(ctx context.Context, a *Archive) control.ArchiveProgress {
 	if !s.ArchivesLogs() {
-		return cluster.ArchiveProgress{}
+		return control.ArchiveProgress{}
 	}
 	applied := a.log.Settled()
 	s.NoteRestorePoint(a, applied)
 	a.awaitArchived(ctx, applied)
-	return cluster.ArchiveProgress{Applied: applied, Archived: a.state().last.index}
+	return control.ArchiveProgress{Applied: applied, Archived: a.state().last.index}
 }
 
 // archivingEnabled reports whether logs are uploaded to backup-to.

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/internal/lock"
@@ -362,7 +362,7 @@ func (a *Archive) resumeAtOldestEntry(generation, term uint64, gap bool) error {
 			return err
 		}
 	}
-	startsEmpty := cluster.IsEmptyStart(last.index, last.term)
+	startsEmpty := metadata.IsEmptyStart(last.index, last.term)
 	known, warn := a.state(), a.shouldWarnOfGap(gap && !startsEmpty)
 	a.update(generation, func(s *archiveState) {
 		s.term, s.last, s.minBackupIndex = term, last, last.index

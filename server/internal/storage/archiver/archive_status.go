@@ -18,7 +18,7 @@ type ArchivedLog struct {
 	Error   string        // error of the last upload, or ""
 	Failing time.Time     // since when all uploads have failed; zero if the last one succeeded
 
-	term uint64 // cluster.ArchivedLog.Term
+	term uint64 // status.ArchivedLog.Term
 }
 
 // ArchivedLogs returns the archiving status of the shards that this node leads, or nil if archiving is disabled.

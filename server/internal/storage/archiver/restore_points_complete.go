@@ -6,7 +6,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
@@ -116,7 +117,7 @@ func (s *Service) createRestorePoint(ctx context.Context, last *backup.RestorePo
 }
 
 // restorePointOf returns the restore point of a cut, without a name.
-func restorePointOf(cut cluster.Cut) *backup.RestorePoint {
+func restorePointOf(cut metadata.Cut) *backup.RestorePoint {
 	m := &backup.RestorePoint{Time: cut.Time, Shards: map[uint32]backup.Position{}}
 	for shard, at := range cut.Shards {
 		m.Shards[shard] = backup.Position(at)
@@ -165,13 +166,13 @@ func (s *Service) isIdleSince(ctx context.Context, last *backup.RestorePoint) bo
 
 // waitArchived waits until the logs of all shards are archived up to the restore point. If giveUp is not nil, each poll calls it
 // with the status of each log that is behind, which is zero if the shard's leader has not answered, and an error ends the wait.
-func (s *Service) waitArchived(ctx context.Context, point *backup.RestorePoint, giveUp func(shard uint32, l cluster.ArchivedLog) error) error {
+func (s *Service) waitArchived(ctx context.Context, point *backup.RestorePoint, giveUp func(shard uint32, l status.ArchivedLog) error) error {
 	for range background.Every(ctx, archivedPollInterval, nil) {
 		logs, stored := s.collectArchivedLogs(ctx), 0
 		for shard, at := range point.Shards {
 			v := s.node.View()
 			switch {
-			case cluster.WasRecoveredBetween(at.Term, logs[shard].Term):
+			case metadata.WasRecoveredBetween(at.Term, logs[shard].Term):
 				return fmt.Errorf("shard %d has been recovered", shard)
 			case logs[shard].Index >= at.Index:
 				stored++

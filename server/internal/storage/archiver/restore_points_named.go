@@ -7,15 +7,17 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
-// restorePointService implements cluster.RestorePoints. It stores named restore points at backup-to.
+// restorePointService implements admin.RestorePoints. It stores named restore points at backup-to.
 type restorePointService struct{ *Service }
 
 // RestorePoints returns the admin API's access to named restore points.
-func (s *Service) RestorePoints() cluster.RestorePoints { return restorePointService{s} }
+func (s *Service) RestorePoints() admin.RestorePoints { return restorePointService{s} }
 
 // Reasons why a restore point cannot be stored.
 var (
@@ -23,7 +25,7 @@ var (
 	errRestorePointNeedsArchive  = errors.New("a restore point needs the cluster's log, which is not archived: backup-log-interval is 0")
 )
 
-// Takes implements cluster.RestorePoints. It returns an error unless the name is valid, the log is archived and backup-to can
+// Takes implements admin.RestorePoints. It returns an error unless the name is valid, the log is archived and backup-to can
 // be opened.
 func (s restorePointService) Takes(ctx context.Context, name string) error {
 	if err := backup.CheckRestorePointName(name); err != nil {
@@ -50,8 +52,8 @@ func (s restorePointService) openForRestorePoint(ctx context.Context) (*backup.L
 	return location, err
 }
 
-// Keep implements cluster.RestorePoints. It stores the restore point last, once a backup and the archived log lead to it.
-func (s restorePointService) Keep(ctx context.Context, m cluster.RestorePoint) error {
+// Keep implements admin.RestorePoints. It stores the restore point last, once a backup and the archived log lead to it.
+func (s restorePointService) Keep(ctx context.Context, m admin.RestorePoint) error {
 	ctx, done, err := s.beginLocationRequest(ctx)
 	if err != nil {
 		return err
@@ -115,7 +117,7 @@ const uploadFailureTimeout = 20 * time.Second
 type uploadWatch map[uint32]time.Time
 
 // check returns an error once a shard's uploads have failed for uploadFailureTimeout.
-func (w uploadWatch) check(shard uint32, l cluster.ArchivedLog) error {
+func (w uploadWatch) check(shard uint32, l status.ArchivedLog) error {
 	problem := l.Error
 	if l.Shard == 0 {
 		problem = "it has no reachable leader with a backup-to and a backup-log-interval"
@@ -131,8 +133,8 @@ func (w uploadWatch) check(shard uint32, l cluster.ArchivedLog) error {
 	return nil
 }
 
-// List implements cluster.RestorePoints. If only some restore points are unreadable, it logs that and returns the others.
-func (s restorePointService) List(ctx context.Context) ([]cluster.RestorePoint, error) {
+// List implements admin.RestorePoints. If only some restore points are unreadable, it logs that and returns the others.
+func (s restorePointService) List(ctx context.Context) ([]admin.RestorePoint, error) {
 	ctx, done, err := s.beginLocationRequest(ctx)
 	if err != nil {
 		return nil, err
@@ -143,13 +145,13 @@ func (s restorePointService) List(ctx context.Context) ([]cluster.RestorePoint, 
 		return nil, err
 	}
 	points, err := location.RestorePoints(ctx, s.node.ClusterID())
-	list := []cluster.RestorePoint{}
+	list := []admin.RestorePoint{}
 	for _, m := range points {
-		cut := cluster.Cut{Time: m.Time, Shards: map[uint32]cluster.Position{}}
+		cut := metadata.Cut{Time: m.Time, Shards: map[uint32]metadata.Position{}}
 		for shard, at := range m.Shards {
-			cut.Shards[shard] = cluster.Position(at)
+			cut.Shards[shard] = metadata.Position(at)
 		}
-		list = append(list, cluster.RestorePoint{Name: m.Name, Cut: cut})
+		list = append(list, admin.RestorePoint{Name: m.Name, Cut: cut})
 	}
 	if err != nil && len(list) > 0 {
 		s.log.Warn("some restore points cannot be read", "error", err)

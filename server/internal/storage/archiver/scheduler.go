@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/arch"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/internal/lock"
@@ -58,8 +60,8 @@ type schedulerDeps struct {
 	clusterID    func() string
 	openLocation func(ctx context.Context) (*backup.Location, backup.Bucket, error)
 	source       func() backup.Source
-	collectLogs  func(ctx context.Context) map[uint32]cluster.ArchivedLog // asks the shard leaders
-	omitted      func() cluster.DatabaseSet                               // returns the databases that a backup would omit now
+	collectLogs  func(ctx context.Context) map[uint32]status.ArchivedLog // asks the shard leaders
+	omitted      func() metadata.DatabaseSet                             // returns the databases that a backup would omit now
 	clock        func() time.Time
 	random       func() uint64
 	release      string // the server's version
@@ -76,7 +78,7 @@ type scheduler struct {
 	mu struct {
 		lock.Leaf
 		schedulerState
-		handover cluster.BackupStatus // To and Unfinished of the previous leader, which may have been this node
+		handover status.BackupStatus // To and Unfinished of the previous leader, which may have been this node
 	}
 }
 
@@ -87,24 +89,24 @@ type schedulerState struct {
 	since       time.Time // when the state was reset, or the newest backup was deleted
 	hasListed   bool      // the backups at the location have been listed
 	gaps        logGaps
-	lastName    string              // name of the newest known complete backup
-	lastStart   time.Time           // start time of that backup; zero if there is none
-	lastOmitted cluster.DatabaseSet // the databases that it omits
-	omitted     cluster.DatabaseSet // those that a backup would omit, as of the last poll
-	request     *backupRequest      // pending request for an immediate backup, or nil
-	queued      string              // name of the backup that was requested during the running one, or ""
-	unfinished  string              // name of the newest started or queued backup, until one completes that covers it
-	lastBefore  string              // lastName when that one was started; a clock that was set back makes it look newer
-	retryAt     time.Time           // no scheduled round starts before this time
-	postponed   bool                // the last round has met a migration
-	failures    int                 // consecutive failed rounds
-	err         string              // error of the last round
+	lastName    string               // name of the newest known complete backup
+	lastStart   time.Time            // start time of that backup; zero if there is none
+	lastOmitted metadata.DatabaseSet // the databases that it omits
+	omitted     metadata.DatabaseSet // those that a backup would omit, as of the last poll
+	request     *backupRequest       // pending request for an immediate backup, or nil
+	queued      string               // name of the backup that was requested during the running one, or ""
+	unfinished  string               // name of the newest started or queued backup, until one completes that covers it
+	lastBefore  string               // lastName when that one was started; a clock that was set back makes it look newer
+	retryAt     time.Time            // no scheduled round starts before this time
+	postponed   bool                 // the last round has met a migration
+	failures    int                  // consecutive failed rounds
+	err         string               // error of the last round
 	lastPrune   time.Time
 	lastWarning time.Time
 	lastPoll    time.Time
 	misdated    string                  // name of the newest backup that is dated in the future, once it has been logged
 	cancelRound context.CancelCauseFunc // cancels the running round; nil if there is none
-	progress    *cluster.BackupProgress // the backup in progress, or nil
+	progress    *status.BackupProgress  // the backup in progress, or nil
 }
 
 // backupRequest is a request for an immediate backup. done is closed when the backup has a name or the attempt has
@@ -171,7 +173,7 @@ func (b *scheduler) schedule(ctx context.Context, v *config.Backup, now time.Tim
 	defer b.mu.Unlock()
 	s := &b.mu.schedulerState
 	if jumped := s.lastPoll.Sub(now) > maxBackwardJump; s.location != "" && (!inCharge || s.location != v.To || jumped) {
-		b.mu.handover = cluster.BackupStatus{To: redact.Location(s.location), Unfinished: s.unfinished}
+		b.mu.handover = status.BackupStatus{To: redact.Location(s.location), Unfinished: s.unfinished}
 		cause := errLostLeadership
 		if jumped { // all times in the state are in the future
 			cause = errClockJumped
@@ -187,7 +189,7 @@ func (b *scheduler) schedule(ctx context.Context, v *config.Backup, now time.Tim
 		if b.mu.handover.To == redact.Location(v.To) {
 			s.unfinished = b.mu.handover.Unfinished
 		}
-		b.mu.handover = cluster.BackupStatus{}
+		b.mu.handover = status.BackupStatus{}
 	}
 	if s.isLate(v, now) && now.Sub(s.lastWarning) >= backupWarnInterval {
 		s.lastWarning = now
@@ -211,10 +213,10 @@ func (b *scheduler) schedule(ctx context.Context, v *config.Backup, now time.Tim
 }
 
 // noteLeaderStatus records the backup that this node must repeat if it becomes the leader next. status may be nil.
-func (b *scheduler) noteLeaderStatus(status *cluster.BackupStatus) {
-	var handover cluster.BackupStatus
-	if status != nil {
-		handover.To, handover.Unfinished = status.To, status.Unfinished
+func (b *scheduler) noteLeaderStatus(current *status.BackupStatus) {
+	var handover status.BackupStatus
+	if current != nil {
+		handover.To, handover.Unfinished = current.To, current.Unfinished
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -393,7 +395,7 @@ func (b *scheduler) takeBackup(ctx context.Context, v *config.Backup, to backup.
 		Begins: func(name string, shards int) {
 			previous := ""
 			b.update(ctx, func(s *schedulerState) {
-				s.progress = &cluster.BackupProgress{Name: name, Begun: start.UnixMilli(), Shards: shards}
+				s.progress = &status.BackupProgress{Name: name, Begun: start.UnixMilli(), Shards: shards}
 				previous, s.unfinished, s.queued, s.lastBefore = s.unfinished, name, "", s.lastName
 				s.answerRequest(name, nil)
 			})
@@ -404,7 +406,7 @@ func (b *scheduler) takeBackup(ctx context.Context, v *config.Backup, to backup.
 			}
 		},
 		Progress: func(done float64) {
-			estimate := cluster.NewEstimate(done, b.clock().Sub(start))
+			estimate := status.NewEstimate(done, b.clock().Sub(start))
 			b.update(ctx, func(s *schedulerState) { s.progress.Estimate = estimate })
 		},
 		Told: func(*backup.Shard) { b.update(ctx, func(s *schedulerState) { s.progress.Done++ }) },
@@ -445,7 +447,7 @@ func (c countedBucket) Put(ctx context.Context, name string, data []byte, ifAbse
 }
 
 // status returns the scheduler's status, or nil if this node does not lead the meta group or backup-to is not set.
-func (b *scheduler) status() *cluster.BackupStatus {
+func (b *scheduler) status() *status.BackupStatus {
 	v, now := b.config(), b.clock()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -453,12 +455,12 @@ func (b *scheduler) status() *cluster.BackupStatus {
 	if s.location == "" {
 		return nil
 	}
-	out := &cluster.BackupStatus{To: redact.Location(s.location), Last: s.lastName, Late: s.isLate(v, now), Error: s.err, Queued: s.queued, Unfinished: s.unfinished}
+	out := &status.BackupStatus{To: redact.Location(s.location), Last: s.lastName, Late: s.isLate(v, now), Error: s.err, Queued: s.queued, Unfinished: s.unfinished}
 	if !s.lastStart.IsZero() {
 		out.LastOK = s.lastStart.UnixMilli()
 	}
 	if s.hasListed {
-		out.Gaps = &cluster.ArchiveGaps{Needs: s.gaps.uncovered()}
+		out.Gaps = &status.ArchiveGaps{Needs: s.gaps.uncovered()}
 	}
 	if s.progress != nil {
 		running := *s.progress
@@ -473,7 +475,7 @@ func (b *scheduler) status() *cluster.BackupStatus {
 func (b *scheduler) requestBackup(ctx context.Context) (string, error) {
 	switch {
 	case b.config().To == "":
-		return "", cluster.ErrNoBackups
+		return "", control.ErrNoBackups
 	case !b.leads():
 		return "", raftfsm.ErrNotLeader
 	}
@@ -533,7 +535,7 @@ var errBackupAborted = errors.New("the backup was cancelled by request")
 func (b *scheduler) remove(ctx context.Context, name string) error {
 	switch {
 	case b.config().To == "":
-		return cluster.ErrNoBackups
+		return control.ErrNoBackups
 	case !b.leads():
 		return raftfsm.ErrNotLeader
 	}
@@ -594,7 +596,7 @@ func (b *scheduler) abort(name string) bool {
 
 // pacedSource is a backup source whose snapshots are read at the pace of background work.
 type pacedSource struct {
-	*cluster.Source
+	*control.Source
 	pace func()
 }
 

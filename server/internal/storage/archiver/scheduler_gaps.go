@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
 )
@@ -79,7 +80,7 @@ func (l *logGaps) noteBackupTaken(m *backup.Manifest, now time.Time) {
 }
 
 // noteReports records the statuses of the shard leaders.
-func (l *logGaps) noteReports(logs map[uint32]cluster.ArchivedLog) {
+func (l *logGaps) noteReports(logs map[uint32]status.ArchivedLog) {
 	if l.terms == nil {
 		l.terms = map[uint32]uint64{}
 	}
@@ -109,7 +110,7 @@ func (l *logGaps) hasUncoveredGap() bool { return len(l.uncovered()) > 0 }
 // hasRecovery reports whether a shard has been recovered since the newest backup, which may have entries that the shard has lost.
 func (l *logGaps) hasRecovery() bool {
 	for shard, term := range l.backupTerms {
-		if cluster.WasRecoveredBetween(term, l.terms[shard]) {
+		if metadata.WasRecoveredBetween(term, l.terms[shard]) {
 			return true
 		}
 	}
@@ -164,9 +165,9 @@ func (b *scheduler) listBackups(ctx context.Context, location *backup.Location, 
 
 // collectArchivedLogs asks all nodes for the archiving status of the shards that they lead. If two nodes claim the same
 // shard, the higher values win.
-func (s *Service) collectArchivedLogs(ctx context.Context) map[uint32]cluster.ArchivedLog {
-	logs := map[uint32]cluster.ArchivedLog{}
-	add := func(list []cluster.ArchivedLog) {
+func (s *Service) collectArchivedLogs(ctx context.Context) map[uint32]status.ArchivedLog {
+	logs := map[uint32]status.ArchivedLog{}
+	add := func(list []status.ArchivedLog) {
 		for _, l := range list {
 			before := logs[l.Shard]
 			l.Needs, l.Index, l.Behind = max(l.Needs, before.Needs), max(l.Index, before.Index), max(l.Behind, before.Behind)
@@ -179,8 +180,8 @@ func (s *Service) collectArchivedLogs(ctx context.Context) map[uint32]cluster.Ar
 	if v == nil {
 		return logs
 	}
-	for _, status := range s.node.Statuses(ctx, v) {
-		add(status.Logs)
+	for _, current := range s.node.Statuses(ctx, v) {
+		add(current.Logs)
 	}
 	return logs
 }

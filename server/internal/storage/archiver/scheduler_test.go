@@ -15,7 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/store"
@@ -33,7 +34,7 @@ type backupWorld struct {
 	unreachable atomic.Bool // the backup location is unreachable
 	conf        config.Backup
 	bucket      *buckettest.Memory
-	md          cluster.Document
+	md          metadata.Cluster
 	stream      []byte
 	hold        chan struct{} // if not nil, Snapshot blocks until it is closed
 	log         bytes.Buffer
@@ -42,7 +43,7 @@ type backupWorld struct {
 	term        uint64            // of the leader of shard 1
 }
 
-func (w *backupWorld) Metadata(context.Context) (cluster.Document, error) { return w.md.Clone(), nil }
+func (w *backupWorld) Metadata(context.Context) (metadata.Cluster, error) { return w.md.Clone(), nil }
 
 func (w *backupWorld) Snapshot(ctx context.Context, _ uint32) (io.ReadCloser, error) {
 	if w.hold != nil {
@@ -55,20 +56,20 @@ func (w *backupWorld) Snapshot(ctx context.Context, _ uint32) (io.ReadCloser, er
 	return io.NopCloser(bytes.NewReader(w.stream)), nil
 }
 
-func (w *backupWorld) collectLogs(context.Context) map[uint32]cluster.ArchivedLog {
-	return map[uint32]cluster.ArchivedLog{1: {Shard: 1, Term: w.term, Needs: w.needs[1]}}
+func (w *backupWorld) collectLogs(context.Context) map[uint32]status.ArchivedLog {
+	return map[uint32]status.ArchivedLog{1: {Shard: 1, Term: w.term, Needs: w.needs[1]}}
 }
 
 func (*backupWorld) EndLogLease(context.Context, string) {}
 
 // Cut implements backup.Source. A single shard needs neither a restore point nor its log.
-func (w *backupWorld) Cut(context.Context) (cluster.Cut, error) {
-	return cluster.Cut{}, cluster.ErrNoRestorePoint
+func (w *backupWorld) Cut(context.Context) (metadata.Cut, error) {
+	return metadata.Cut{}, metadata.ErrNoRestorePoint
 }
 
 // Log implements backup.Source.
 func (w *backupWorld) Log(context.Context, uint32, uint64, uint64) (io.ReadCloser, error) {
-	return nil, cluster.ErrNoRestorePoint
+	return nil, metadata.ErrNoRestorePoint
 }
 
 func newBackupWorld(t *testing.T) *backupWorld {
@@ -76,7 +77,7 @@ func newBackupWorld(t *testing.T) *backupWorld {
 	w := &backupWorld{t: t, now: time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC), bucket: &buckettest.Memory{}, conf: config.Backup{To: "memory", Interval: 24 * time.Hour}}
 	w.leads.Store(true)
 	var err error
-	w.md, err = cluster.Found(strings.Repeat("c", 40), 7, cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: 1}, 1, 3)
+	w.md, err = metadata.Found(strings.Repeat("c", 40), 7, metadata.Node{ID: metadata.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: 1}, 1, 3)
 	w.must(err)
 	quiet := slog.New(slog.DiscardHandler)
 	e, err := engine.Open(engine.Options{Store: store.Options{FS: vfs.NewMem(), Dir: "db", Logger: quiet}, Random: func() uint64 { return 7 }, Reserve: 8 << 30, Logger: quiet})
@@ -111,7 +112,7 @@ var errUnreachable = errors.New("the location is unreachable")
 // leader returns the scheduler of a node that has just become the leader.
 func (w *backupWorld) leader() *scheduler {
 	return newScheduler(schedulerDeps{
-		omitted: func() cluster.DatabaseSet { return cluster.DatabaseSet{} },
+		omitted: func() metadata.DatabaseSet { return metadata.DatabaseSet{} },
 		config:  func() *config.Backup { return &w.conf }, leads: w.leads.Load, clusterID: func() string { return w.md.ClusterID },
 		openLocation: func(ctx context.Context) (*backup.Location, backup.Bucket, error) {
 			if w.unreachable.Load() {
@@ -202,7 +203,7 @@ func TestBackupsFail(t *testing.T) {
 
 func TestBackupsWaitForSlots(t *testing.T) {
 	w := newBackupWorld(t)
-	w.md.Migrations = []cluster.Migration{{ID: 1, From: 1, To: 2, Slots: []cluster.Range{{From: 1, To: 2}}, State: cluster.MigrationCopying}}
+	w.md.Migrations = []metadata.Migration{{ID: 1, From: 1, To: 2, Slots: []metadata.Range{{From: 1, To: 2}}, State: metadata.MigrationCopying}}
 	b := w.leader()
 	w.after(0, b, 0)
 	if s := b.status(); s.Error != "" {
@@ -342,7 +343,7 @@ func TestEachRecoveryCausesABackup(t *testing.T) {
 	var gaps logGaps
 	now := time.Unix(1_800_000_000, 0)
 	for term := uint64(1); term < 8<<20; term += 2 << 20 {
-		gaps.noteReports(map[uint32]cluster.ArchivedLog{1: {Term: term, Needs: term}})
+		gaps.noteReports(map[uint32]status.ArchivedLog{1: {Term: term, Needs: term}})
 		if !gaps.needBackup(now) {
 			t.Errorf("no backup is due in term %d", term)
 		}

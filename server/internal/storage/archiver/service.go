@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/work"
@@ -21,22 +23,22 @@ type Node interface {
 	// ClusterID returns the cluster's ID, or "" while the cluster does not exist yet.
 	ClusterID() string
 	// Origin returns the cluster that this one was restored or recovered from, as far as the node knows it.
-	Origin() cluster.Origin
+	Origin() metadata.Origin
 	// Now returns the time with which backups and restore points are dated. It has no monotonic reading.
 	Now() time.Time
 	// NewToken returns a random ID.
 	NewToken() string
 
 	// View returns the node's copy of the cluster metadata, or nil if it has none yet.
-	View() *cluster.View
+	View() *metadata.View
 	// LeadsMeta reports whether the node leads the meta group.
 	LeadsMeta() bool
 	// LatestView returns the cluster metadata, including all changes committed before the call.
-	LatestView(ctx context.Context) (*cluster.View, error)
+	LatestView(ctx context.Context) (*metadata.View, error)
 	// Statuses returns the statuses of the other nodes in v that answer in time.
-	Statuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus
+	Statuses(ctx context.Context, v *metadata.View) []status.NodeStatus
 	// Source returns the access to the cluster's shards and metadata that backups read from.
-	Source() cluster.Source
+	Source() control.Source
 
 	// EachArchive calls visit with the Archive of each open shard, and keeps that shard open during the call.
 	EachArchive(visit func(*Archive))
@@ -48,7 +50,7 @@ type Node interface {
 	OpenBucket(location string) (backup.Bucket, error)
 }
 
-// Service is a node's access to backup-to. It implements cluster.Backups. The node runs its four loops: ArchiveLogs,
+// Service is a node's access to backup-to. It implements control.Backups. The node runs its four loops: ArchiveLogs,
 // RenewClaims, ScheduleBackups and CreateRestorePoints.
 type Service struct {
 	node   Node
@@ -64,7 +66,7 @@ type Service struct {
 
 	archives     archives
 	scheduler    *scheduler
-	leaderStatus atomic.Pointer[cluster.BackupStatus] // see SetLeaderStatus
+	leaderStatus atomic.Pointer[status.BackupStatus] // see SetLeaderStatus
 }
 
 // New returns the Service of a node. release is the server's version, which backups record. New does not call the node.
@@ -94,7 +96,7 @@ func (s *Service) ScheduleBackups(ctx context.Context) { s.scheduler.run(ctx) }
 
 // omittedDatabases returns the databases that a backup would omit. While slots are moving, it returns all: the backup that a
 // returned database needs would fail.
-func (s *Service) omittedDatabases() cluster.DatabaseSet {
+func (s *Service) omittedDatabases() metadata.DatabaseSet {
 	v := s.node.View()
 	if v == nil || v.Metadata.Reshard != nil || len(v.Metadata.Migrations) > 0 {
 		return keyspace.AllDatabases()

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
@@ -25,7 +25,7 @@ type digestJob struct {
 	captured chan capturedRange
 
 	done     chan struct{} // closed when response and err are set
-	response cluster.DigestResponse
+	response control.DigestResponse
 	err      error
 }
 
@@ -39,13 +39,13 @@ type capturedRange struct {
 var errNoMarker = errors.New("the marker entry has not been applied")
 
 // Digest executes a step of a comparison.
-func (s *Scrubber) Digest(ctx context.Context, q cluster.DigestRequest) (none cluster.DigestResponse, _ error) {
+func (s *Scrubber) Digest(ctx context.Context, q control.DigestRequest) (none control.DigestResponse, _ error) {
 	sh := s.node.Shard(q.Shard)
 	if sh == nil {
 		return none, fmt.Errorf("this node has no replica of shard %d", q.Shard)
 	}
 	switch q.Step {
-	case cluster.DigestPrepare:
+	case control.DigestPrepare:
 		s.updateDigestPass(sh.ID, func(p *digestPass) {
 			if !p.Running || q.From == (keyspace.DigestPosition{}) {
 				p.begin(time.Now())
@@ -56,7 +56,7 @@ func (s *Scrubber) Digest(ctx context.Context, q cluster.DigestRequest) (none cl
 			return none, errors.New("the replica is damaged")
 		}
 		s.prepareDigest(sh, q.From, q.Index)
-	case cluster.DigestCollect:
+	case control.DigestCollect:
 		job := sh.latestJob.Load()
 		if job == nil || job.from != q.From {
 			return none, errNoMarker
@@ -67,9 +67,9 @@ func (s *Scrubber) Digest(ctx context.Context, q cluster.DigestRequest) (none cl
 		case <-ctx.Done():
 			return none, context.Cause(ctx)
 		}
-	case cluster.DigestDiverged:
+	case control.DigestDiverged:
 		sh.ReportDamage(fmt.Errorf("%w at log index %d", raftfsm.ErrDiverged, q.Index))
-	case cluster.DigestFinish:
+	case control.DigestFinish:
 		s.updateDigestPass(sh.ID, func(p *digestPass) {
 			p.Findings = q.Mismatches
 			p.complete(time.Now())
@@ -103,7 +103,7 @@ func (s *Scrubber) prepareDigest(sh *Shard, from keyspace.DigestPosition, after 
 }
 
 // computeDigest waits for the job's range to be captured, and reads it.
-func (s *Scrubber) computeDigest(sh *Shard, job *digestJob) (a cluster.DigestResponse, err error) {
+func (s *Scrubber) computeDigest(sh *Shard, job *digestJob) (a control.DigestResponse, err error) {
 	ctx, cancel := context.WithTimeout(sh.Ctx, captureTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {

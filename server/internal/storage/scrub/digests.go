@@ -10,7 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/local"
@@ -94,7 +95,7 @@ type comparison struct {
 // replicaDigest is a replica's result for a range.
 type replicaDigest struct {
 	server raft.Server
-	cluster.DigestResponse
+	control.DigestResponse
 }
 
 // noteProblem shows a problem in the status, and logs it unless it is known.
@@ -124,7 +125,7 @@ func (c *comparison) run(ctx context.Context) error {
 		}
 	}
 	servers, _ := c.shard.Group.Configuration()
-	c.ask(ctx, slices.DeleteFunc(slices.Clone(servers), c.isLeftOut), cluster.DigestFinish, 0)
+	c.ask(ctx, slices.DeleteFunc(slices.Clone(servers), c.isLeftOut), control.DigestFinish, 0)
 	for _, s := range servers {
 		if c.failures[s.ID] > 0 && c.mismatches == 0 {
 			c.noteProblem(fmt.Sprintf("node %.8s was left out of the comparison of shard %d: it is down, behind, damaged or of another release", s.ID, c.shard.ID))
@@ -137,10 +138,10 @@ func (c *comparison) run(ctx context.Context) error {
 func (c *comparison) isLeftOut(s raft.Server) bool { return c.failures[s.ID] >= maxDigestFailures }
 
 // ask sends a step to the given replicas concurrently, and returns the responses of those that have succeeded.
-func (c *comparison) ask(ctx context.Context, servers []raft.Server, step cluster.DigestStep, index uint64) (responses []replicaDigest) {
+func (c *comparison) ask(ctx context.Context, servers []raft.Server, step control.DigestStep, index uint64) (responses []replicaDigest) {
 	ctx, cancel := context.WithTimeout(ctx, digestTimeout)
 	defer cancel()
-	node, q := c.scrubber.node, cluster.DigestRequest{Step: step, Shard: c.shard.ID, From: c.next, Index: index, Mismatches: c.mismatches}
+	node, q := c.scrubber.node, control.DigestRequest{Step: step, Shard: c.shard.ID, From: c.next, Index: index, Mismatches: c.mismatches}
 	all, errs := make([]replicaDigest, len(servers)), make([]error, len(servers))
 	var calls sync.WaitGroup
 	for i, s := range servers {
@@ -149,7 +150,7 @@ func (c *comparison) ask(ctx context.Context, servers []raft.Server, step cluste
 			if string(s.ID) == node.ID() {
 				all[i].DigestResponse, errs[i] = c.scrubber.Digest(ctx, q)
 			} else {
-				all[i].DigestResponse, errs[i] = node.RemoteDigest(ctx, cluster.NodeID(s.ID), q)
+				all[i].DigestResponse, errs[i] = node.RemoteDigest(ctx, metadata.NodeID(s.ID), q)
 			}
 		})
 	}
@@ -180,7 +181,7 @@ func (c *comparison) compareRange(ctx context.Context) (cpu time.Duration, err e
 	}
 	cpu = time.Duration(len(members)) * digestOverhead
 	errTooFew := errors.New("fewer than two are up to date, intact and of this release")
-	prepared := c.ask(ctx, servers, cluster.DigestPrepare, c.shard.Engine.AppliedIndex())
+	prepared := c.ask(ctx, servers, control.DigestPrepare, c.shard.Engine.AppliedIndex())
 	if len(prepared) < 2 {
 		return cpu, errTooFew
 	}
@@ -193,7 +194,7 @@ func (c *comparison) compareRange(ctx context.Context) (cpu time.Duration, err e
 	if err != nil {
 		return cpu, err
 	}
-	digests := slices.DeleteFunc(c.ask(ctx, serversOf(prepared), cluster.DigestCollect, index), func(d replicaDigest) bool {
+	digests := slices.DeleteFunc(c.ask(ctx, serversOf(prepared), control.DigestCollect, index), func(d replicaDigest) bool {
 		return d.Index != index || d.Release != c.scrubber.Release || d.End.Compare(c.next) <= 0
 	})
 	for _, d := range digests {
@@ -245,5 +246,5 @@ func (c *comparison) handleMismatch(ctx context.Context, index uint64, digests [
 	if c.mismatches == 1 || len(diverged) > 0 {
 		c.noteProblem(fmt.Sprintf("the replicas of shard %d differ at log index %d, from slot %d on: %s", c.shard.ID, index, c.next.Slot, verdict))
 	}
-	c.ask(ctx, diverged, cluster.DigestDiverged, index)
+	c.ask(ctx, diverged, control.DigestDiverged, index)
 }

@@ -12,7 +12,8 @@ import (
 	"log/slog"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/sys/uncached"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/local"
@@ -40,7 +41,7 @@ type Node interface {
 	// ReplaceLog checkpoints the shards, and replaces the segments of the log.
 	ReplaceLog(context.Context) error
 	// RemoteDigest sends a step of a comparison to another node.
-	RemoteDigest(context.Context, cluster.NodeID, cluster.DigestRequest) (cluster.DigestResponse, error)
+	RemoteDigest(context.Context, metadata.NodeID, control.DigestRequest) (control.DigestResponse, error)
 }
 
 // Shard is the node's replica of a shard.

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
@@ -85,7 +85,7 @@ func (p *scrubPass) complete(now time.Time) {
 	p.LastUnverified, p.Unverified = p.Unverified, 0
 }
 
-// Scrubber is the state of a node's scrubbing. It implements cluster.Scrubber.
+// Scrubber is the state of a node's scrubbing. It implements control.Scrubber.
 type Scrubber struct {
 	Options
 	node           Node
@@ -193,40 +193,40 @@ func (s *Scrubber) Start() {
 }
 
 // Status returns the status of the node's scrubbing.
-func (s *Scrubber) Status() cluster.ScrubStatus {
+func (s *Scrubber) Status() status.ScrubStatus {
 	interval := s.Config.Load().ScrubInterval
 	requested, state := s.files.pending() || s.digests.pending(), s.state() // in this order, the results of an ended request are included
 	files, since := state.Files, state.Since
-	status := cluster.ScrubStatus{
+	current := status.ScrubStatus{
 		Running: requested || files.Running && interval > 0, Requested: requested,
 		DamagedFiles: max(files.Findings, files.LastFindings), Problem: files.Problem,
 		UnverifiedFiles: max(files.Unverified, files.LastUnverified),
 	}
 	if !files.Completed.IsZero() {
-		status.Verified, since = files.Completed.UnixMilli(), files.Completed
+		current.Verified, since = files.Completed.UnixMilli(), files.Completed
 	}
-	status.Late = interval > 0 && time.Since(since)/scrubLateFactor > interval
+	current.Late = interval > 0 && time.Since(since)/scrubLateFactor > interval
 	uncompared := false
 	for _, sh := range s.node.Shards() {
 		pass := s.digestPass(sh.ID)
-		status.Running = status.Running || pass.Running && interval > 0 && sh.Group.CanRead()
-		status.Mismatches += max(pass.Findings, pass.LastFindings)
-		if status.Problem == "" {
-			status.Problem = pass.Problem
+		current.Running = current.Running || pass.Running && interval > 0 && sh.Group.CanRead()
+		current.Mismatches += max(pass.Findings, pass.LastFindings)
+		if current.Problem == "" {
+			current.Problem = pass.Problem
 		}
 		if comparesHere(sh) && s.isRequestedAfter(pass.Completed) {
-			status.UncomparedShards++
+			current.UncomparedShards++
 		}
 		if at := pass.Completed.UnixMilli(); pass.Completed.IsZero() {
 			uncompared = true
-		} else if status.Compared == 0 || at < status.Compared {
-			status.Compared = at
+		} else if current.Compared == 0 || at < current.Compared {
+			current.Compared = at
 		}
 	}
 	if uncompared {
-		status.Compared = 0
+		current.Compared = 0
 	}
-	return status
+	return current
 }
 
 // isRequestedAfter reports whether a scrub has been requested after t.

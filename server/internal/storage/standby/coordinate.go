@@ -6,7 +6,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -31,11 +32,11 @@ func (s *Service) Coordinate(ctx context.Context) {
 
 // advanceMetadata takes the coordinator's next step, if one is due: it assigns orphaned slots, mirrors changes of the
 // source's shards, completes a promotion, or publishes the next restore point.
-func (s *Service) advanceMetadata(loopCtx context.Context, v *cluster.View) error {
+func (s *Service) advanceMetadata(loopCtx context.Context, v *metadata.View) error {
 	ctx, cancel := context.WithTimeout(loopCtx, 10*time.Second)
 	defer cancel()
 	d, shards := v.Metadata, s.collectShards(ctx, v)
-	if o := d.FollowShards(shards); o != nil && len(o.Orphans) > 0 {
+	if o := plan.ShardsToFollow(d, shards); o != nil && len(o.Orphans) > 0 {
 		s.adoptOrphans(ctx, o.Orphans)
 		return nil
 	} else if o != nil {
@@ -45,7 +46,7 @@ func (s *Service) advanceMetadata(loopCtx context.Context, v *cluster.View) erro
 		}
 		return err
 	}
-	next := d.NextRestorePoint(shards)
+	next := plan.NextRestorePoint(d, shards)
 	if next == 0 {
 		return nil
 	}
@@ -58,12 +59,12 @@ func (s *Service) advanceMetadata(loopCtx context.Context, v *cluster.View) erro
 	if err := s.applyUsers(ctx, users, problem); err != nil {
 		return err
 	}
-	if err := s.followDatabases(ctx, cluster.FollowDatabases{Databases: point.Databases(), SplitTransactions: point.SplitTransactions(), SplitAllTransactions: point.SplitAllTransactions}); err != nil {
+	if err := s.followDatabases(ctx, metadata.FollowDatabases{Databases: point.Databases(), SplitTransactions: point.SplitTransactions(), SplitAllTransactions: point.SplitAllTransactions}); err != nil {
 		return err
 	}
-	o := cluster.FollowRestorePoint{StandbyRestorePoint: cluster.StandbyRestorePoint{Cut: cluster.Cut{Time: next, Shards: map[uint32]cluster.Position{}}, Before: d.RestorePoint.Moment()}}
+	o := metadata.FollowRestorePoint{StandbyRestorePoint: metadata.StandbyRestorePoint{Cut: metadata.Cut{Time: next, Shards: map[uint32]metadata.Position{}}, Before: d.RestorePoint.Moment()}}
 	for shard, at := range point.Shards {
-		o.Shards[shard] = cluster.Position(at)
+		o.Shards[shard] = metadata.Position(at)
 	}
 	_, err := s.node.Meta().Do(ctx, o)
 	return err
@@ -113,7 +114,7 @@ func (s *Service) WatchMetadata(ctx context.Context) {
 
 // adoptOrphans assigns slots that have no owner after a forced promotion. It tries the candidates in order, starting
 // with those that preserve the slots' data, and stops at the first success. The next poll handles the remaining slots.
-func (s *Service) adoptOrphans(ctx context.Context, orphans []cluster.Orphan) {
+func (s *Service) adoptOrphans(ctx context.Context, orphans []metadata.Orphan) {
 	for _, o := range orphans {
 		replies, err := s.node.LeaderLog(o.Shard).Propose(ctx, [][][]byte{command.SlotsArgsIn(o.Databases, command.SlotsOwn, o.Migration, o.Attempt, o.Slots)})
 		if err == nil {
@@ -127,9 +128,9 @@ func (s *Service) adoptOrphans(ctx context.Context, orphans []cluster.Orphan) {
 }
 
 // collectShards asks all nodes for the positions of the shards that they lead.
-func (s *Service) collectShards(ctx context.Context, v *cluster.View) map[uint32]cluster.StandbyShard {
-	shards := map[uint32]cluster.StandbyShard{}
-	add := func(list []cluster.StandbyShard) {
+func (s *Service) collectShards(ctx context.Context, v *metadata.View) map[uint32]metadata.StandbyShard {
+	shards := map[uint32]metadata.StandbyShard{}
+	add := func(list []metadata.StandbyShard) {
 		for _, report := range list {
 			shards[report.Shard] = report
 		}
@@ -142,14 +143,14 @@ func (s *Service) collectShards(ctx context.Context, v *cluster.View) map[uint32
 }
 
 // unfinishedImports returns the slot imports that are in progress in a keyspace.
-func unfinishedImports(keys *keyspace.Keyspace) (list []cluster.StandbyImport) {
+func unfinishedImports(keys *keyspace.Keyspace) (list []metadata.StandbyImport) {
 	for _, g := range keys.Ownership().Groups(keyspace.AllDatabases()) {
 		if g.Databases == keyspace.AllDatabases() {
 			g.Databases = keyspace.DatabaseSet{}
 		}
 		for _, id := range g.Table.Migrations() {
 			if slots := g.Table.Ranges(keyspace.Importing, id); len(slots) > 0 {
-				list = append(list, cluster.StandbyImport{Migration: id, Attempt: keys.Attempt(id), Slots: slots, Databases: g.Databases})
+				list = append(list, metadata.StandbyImport{Migration: id, Attempt: keys.Attempt(id), Slots: slots, Databases: g.Databases})
 			}
 		}
 	}
@@ -157,7 +158,7 @@ func unfinishedImports(keys *keyspace.Keyspace) (list []cluster.StandbyImport) {
 }
 
 // followDatabases gives a standby the settings of its source's databases.
-func (s *Service) followDatabases(ctx context.Context, o cluster.FollowDatabases) error {
+func (s *Service) followDatabases(ctx context.Context, o metadata.FollowDatabases) error {
 	d := s.node.View().Metadata
 	next, err := o.Apply(*d)
 	if err != nil || slices.Equal(next.Databases, d.Databases) && next.SplitTransactions == d.SplitTransactions && next.SplitAllTransactions == d.SplitAllTransactions {

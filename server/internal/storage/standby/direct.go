@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/logstream"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -37,7 +39,7 @@ var (
 
 // followDirect applies the entries that the source node has logged since the last round. During a promotion hold, only
 // one round catches up. If the node is unreachable then, the shard counts as caught up.
-func (s *Service) followDirect(ctx context.Context, source string, api *cluster.AdminClient, hold uint64) error {
+func (s *Service) followDirect(ctx context.Context, source string, api *admin.Client, hold uint64) error {
 	shards := s.ledPositions()
 	if s.isChecked(shards, hold) {
 		return errPromotionHold
@@ -51,7 +53,7 @@ func (s *Service) followDirect(ctx context.Context, source string, api *cluster.
 
 // catchUpDirect checks the source's identity, copies its users, and applies its entries up to the time of the call. It
 // does nothing unless this node leads the shard.
-func (s *Service) catchUpDirect(ctx context.Context, source string, api *cluster.AdminClient, hold uint64) error {
+func (s *Service) catchUpDirect(ctx context.Context, source string, api *admin.Client, hold uint64) error {
 	local := s.node.Shards()
 	if len(local) != 1 || len(s.node.View().Metadata.Shards) != 1 {
 		return errDirectShards
@@ -74,7 +76,7 @@ func (s *Service) catchUpDirect(ctx context.Context, source string, api *cluster
 	if err := s.applyUsers(background.Shortly(ctx, directTimeout), users, problem); err != nil {
 		return fmt.Errorf("the users of the source: %w", err)
 	}
-	if err := s.followDatabases(background.Shortly(ctx, directTimeout), cluster.FollowDatabases{Databases: d.Databases}); err != nil {
+	if err := s.followDatabases(background.Shortly(ctx, directTimeout), metadata.FollowDatabases{Databases: d.Databases}); err != nil {
 		return fmt.Errorf("the limits and policies of the source's databases: %w", err)
 	}
 	for {
@@ -86,7 +88,7 @@ func (s *Service) catchUpDirect(ctx context.Context, source string, api *cluster
 		switch at := sh.Keys().Following(); {
 		case errors.Is(err, errDelayed):
 			return nil
-		case errors.Is(err, cluster.ErrLogGone) || errors.Is(err, backup.ErrLogBranch):
+		case errors.Is(err, logstream.ErrGone) || errors.Is(err, backup.ErrLogBranch):
 			return fmt.Errorf("%w: %w", err, errStandbyDiverged)
 		case err != nil || at == nil || at.Index == before.Index || at.Clock > start: // a busy source always has more entries
 			return err
@@ -96,7 +98,7 @@ func (s *Service) catchUpDirect(ctx context.Context, source string, api *cluster
 
 // fetchAndApply requests the source's entries after the position at, and applies those that are older than
 // follow-delay.
-func (s *Service) fetchAndApply(ctx context.Context, sh Shard, at *keyspace.Followed, api *cluster.AdminClient, hold uint64) error {
+func (s *Service) fetchAndApply(ctx context.Context, sh Shard, at *keyspace.Followed, api *admin.Client, hold uint64) error {
 	defer s.watchRequest(logOverdue)()
 	start, until := time.Now(), int64(math.MaxInt64)
 	if delay := s.config.Load().Backup.FollowDelay; delay > 0 {
@@ -121,7 +123,7 @@ func (s *Service) fetchAndApply(ctx context.Context, sh Shard, at *keyspace.Foll
 		at, batch, size = new(next), nil, 0
 		return nil
 	}
-	err = cluster.DecodeLog(stream, at.Index+1, func(e cluster.LogEntry) error {
+	err = logstream.Decode(stream, at.Index+1, func(e logstream.Entry) error {
 		if e.Before != next.Term {
 			return fmt.Errorf("entry %d: %w", e.Index, backup.ErrLogBranch)
 		}

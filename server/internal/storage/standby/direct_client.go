@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
@@ -23,12 +23,12 @@ const directClientLifetime = 10 * time.Second
 // DirectSource returns a client for the admin API that a follow-from value names, or nil if it names a backup location.
 // Credentials come from the same environment variables as for the larder command, and certificates for larders:// from
 // the files of t. If network is nil, the OS network is used.
-func DirectSource(from string, t config.TLS, network peer.Network) (*cluster.AdminClient, error) {
+func DirectSource(from string, t config.TLS, network peer.Network) (*admin.Client, error) {
 	scheme, address, isURL := strings.Cut(from, "://")
 	if !isURL || scheme != "larder" && scheme != "larders" {
 		return nil, nil
 	}
-	api := &cluster.AdminClient{Address: strings.TrimSuffix(address, "/"), Secure: scheme == "larders", Token: os.Getenv("LARDER_ADMIN_TOKEN"),
+	api := &admin.Client{Address: strings.TrimSuffix(address, "/"), Secure: scheme == "larders", Token: os.Getenv("LARDER_ADMIN_TOKEN"),
 		User: os.Getenv("LARDER_ADMIN_USER"), Password: os.Getenv("LARDER_ADMIN_PASSWORD")}
 	if !api.Secure && network == nil {
 		return api, nil
@@ -50,13 +50,13 @@ func DirectSource(from string, t config.TLS, network peer.Network) (*cluster.Adm
 
 // directClient is a result of DirectSource, kept so that a round needs no TLS handshake.
 type directClient struct {
-	api     *cluster.AdminClient
+	api     *admin.Client
 	from    string
 	created time.Time
 }
 
 // directSource is DirectSource for the current configuration.
-func (s *Service) directSource() (*cluster.AdminClient, error) {
+func (s *Service) directSource() (*admin.Client, error) {
 	v, old := s.config.Load(), s.direct.Load()
 	if old != nil && old.from == v.Backup.FollowFrom && time.Since(old.created) < directClientLifetime {
 		return old.api, nil

@@ -9,7 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
 )
@@ -43,13 +44,13 @@ func (s *Service) CheckFollowFromLater(ctx context.Context) error {
 
 // checkFollowFrom returns an error if follow-from is set but would have no effect. It records an accepted value in
 // FollowFromFile.
-func (s *Service) checkFollowFrom(v *config.Values, view *cluster.View) error {
+func (s *Service) checkFollowFrom(v *config.Values, view *metadata.View) error {
 	from := v.Backup.FollowFrom
 	if from == "" {
 		return nil
 	}
 	if view == nil {
-		return cluster.ErrNoMetadata
+		return control.ErrNoMetadata
 	}
 	path := filepath.Join(v.Dir, FollowFromFile)
 	recorded, err := os.ReadFile(path)

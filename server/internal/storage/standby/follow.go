@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/backoff"
@@ -260,7 +261,7 @@ func (s *Service) openSourceLocation(ctx context.Context, source string) (*backu
 }
 
 // advanceShard applies the source's entries up to a restore point to a shard that this node leads.
-func (s *Service) advanceShard(ctx context.Context, sh Shard, follower *backup.Follower, point *cluster.StandbyRestorePoint) error {
+func (s *Service) advanceShard(ctx context.Context, sh Shard, follower *backup.Follower, point *metadata.StandbyRestorePoint) error {
 	to, known := point.Shards[sh.ID()]
 	if !known {
 		return nil // the shard is still at the backup's state, or is about to be removed
@@ -352,7 +353,7 @@ func (s *Service) checkLevels(entries []engine.Foreign) error {
 	}
 	v := s.node.View()
 	if v == nil {
-		return cluster.ErrNoMetadata
+		return control.ErrNoMetadata
 	}
 	return v.Metadata.RequireLevel(int(level), "to follow its source, this standby")
 }

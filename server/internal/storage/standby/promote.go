@@ -5,13 +5,14 @@ import (
 	"errors"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
-// Shards implements cluster.Standby. It reports the positions of the shards that this node leads.
-func (s *Service) Shards() (list []cluster.StandbyShard) {
+// Shards implements control.Standby. It reports the positions of the shards that this node leads.
+func (s *Service) Shards() (list []metadata.StandbyShard) {
 	source := s.sourceClusterID()
 	if source == "" {
 		return nil
@@ -23,9 +24,9 @@ func (s *Service) Shards() (list []cluster.StandbyShard) {
 		}
 		keys := sh.Keys()
 		at := keys.Following()
-		report := cluster.StandbyShard{Shard: sh.ID(), Source: source, Ended: at == nil,
+		report := metadata.StandbyShard{Shard: sh.ID(), Source: source, Ended: at == nil,
 			Imports: unfinishedImports(keys), LastID: keys.LastMigration(), OmitsKeys: keys.OmitsKeys()}
-		report.Slots, report.OtherSlots = cluster.OwnedSlots(keys.Ownership())
+		report.Slots, report.OtherSlots = metadata.OwnedSlots(keys.Ownership())
 		s.describeSearch(&report, hold) // before reading the position, which is stable once the search is complete
 		if at = keys.Following(); at != nil {
 			report.Moment, report.Beyond = s.caughtUpTo(sh, at), at.Beyond || s.applying.Load()
@@ -36,7 +37,7 @@ func (s *Service) Shards() (list []cluster.StandbyShard) {
 }
 
 // describeSearch adds the results of the last round to a shard's report.
-func (s *Service) describeSearch(shard *cluster.StandbyShard, hold uint64) {
+func (s *Service) describeSearch(shard *metadata.StandbyShard, hold uint64) {
 	shard.Error = s.lastError()
 	current := s.node.View().Metadata.RestorePoint.Moment()
 	s.mu.Lock()
@@ -47,7 +48,7 @@ func (s *Service) describeSearch(shard *cluster.StandbyShard, hold uint64) {
 	shard.Failing = hold != 0 && shard.Error != "" && (s.mu.holdFailed || s.overdueRequests.Load() > 0)
 }
 
-// Hold implements cluster.Standby. It starts or extends a promotion hold.
+// Hold implements control.Standby. It starts or extends a promotion hold.
 func (s *Service) Hold() {
 	now := s.node.Uptime()
 	s.mu.Lock()
@@ -57,10 +58,10 @@ func (s *Service) Hold() {
 		s.mu.holdFailed = false
 		background.Signal(s.wake)
 	}
-	s.mu.heldUntil = now + cluster.StandbyHoldsTime
+	s.mu.heldUntil = now + admin.StandbyHoldsTime
 }
 
-// StopSource implements cluster.Standby.
+// StopSource implements control.Standby.
 func (s *Service) StopSource(ctx context.Context, source string) error {
 	if api, err := s.directSource(); api != nil || err != nil {
 		return errors.New("follow-from is not a backup location")
@@ -77,7 +78,7 @@ func (s *Service) StopSource(ctx context.Context, source string) error {
 }
 
 // promotion returns the promotion recorded in the cluster metadata, or nil if the cluster has not been promoted.
-func (s *Service) promotion() *cluster.Promotion {
+func (s *Service) promotion() *metadata.Promotion {
 	if v := s.node.View(); v != nil {
 		return v.Metadata.Promoted
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
@@ -27,7 +27,7 @@ var errLogLate = errors.New("the standby waits for objects that follow-from does
 // searchRestorePoint finds and records the newest restore point after current up to which the logs of the locally led
 // shards are archived. During a promotion hold it also verifies that the bucket has no later writes. It returns an
 // error if the source has stalled or its log has a lasting gap.
-func (s *Service) searchRestorePoint(ctx context.Context, follower *backup.Follower, current *cluster.StandbyRestorePoint, hold uint64) error {
+func (s *Service) searchRestorePoint(ctx context.Context, follower *backup.Follower, current *metadata.StandbyRestorePoint, hold uint64) error {
 	delay := s.config.Load().Backup.FollowDelay
 	until := time.Now().Add(-delay)
 	search := backup.Search{After: current.Time, Until: until.UnixMilli(), Positions: s.ledPositions(), LastShard: s.node.View().Metadata.LastShard}

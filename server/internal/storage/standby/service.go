@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/lock"
@@ -20,18 +22,18 @@ import (
 // Node is the node that a Service runs on. Its methods must be safe for concurrent use.
 type Node interface {
 	// View returns the node's copy of the cluster metadata, or nil if it has none yet.
-	View() *cluster.View
+	View() *metadata.View
 	// Meta returns the node's access to the meta group.
-	Meta() *cluster.Meta
+	Meta() *control.Meta
 	// LeadsMeta reports whether the node leads the meta group.
 	LeadsMeta() bool
 	// Statuses returns the statuses of the other nodes in v that answer in time.
-	Statuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus
+	Statuses(ctx context.Context, v *metadata.View) []status.NodeStatus
 
 	// Shards returns the open shards sorted by ID, without the meta group.
 	Shards() []Shard
 	// LeaderLog returns a handle for proposing to a shard, on whichever node leads it.
-	LeaderLog(shard uint32) cluster.ShardLog
+	LeaderLog(shard uint32) control.ShardLog
 
 	// NewTask returns a task of the node's scheduler.
 	NewTask(work.Kind) *work.Task
@@ -67,7 +69,7 @@ type Shard interface {
 	Unuse()
 }
 
-// Service is a node's state in a standby cluster. It implements cluster.Standby. Every node runs its three loops, Follow,
+// Service is a node's state in a standby cluster. It implements control.Standby. Every node runs its three loops, Follow,
 // Coordinate and WatchMetadata, which are idle unless the cluster is a standby.
 //
 // The node works in rounds; see advanceAndSearch. A promotion starts with a hold, which makes every node search once more
@@ -102,10 +104,10 @@ type Service struct {
 		holdFailed bool              // its last round failed
 		checked    map[uint32]uint64 // by shard: the last hold during which a search succeeded
 
-		nextRestorePoints map[uint32]int64 // cluster.StandbyShard.Next by shard
+		nextRestorePoints map[uint32]int64 // metadata.StandbyShard.Next by shard
 		earlierThan       int64            // if they are dated before the restore point from which the search began, its time; otherwise 0
-		unreachable       string           // cluster.StandbyShard.Unreachable
-		usersProblem      string           // cluster.StandbyShard.UsersError
+		unreachable       string           // metadata.StandbyShard.Unreachable
+		usersProblem      string           // metadata.StandbyShard.UsersError
 		stalledSince      time.Duration    // uptime since which restore points exist but none is reachable; otherwise 0
 
 		restorePointTime  int64         // of the metadata's restore point at the last search

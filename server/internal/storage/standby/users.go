@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
@@ -19,7 +19,7 @@ var errNoUsers = errors.New("the source has an earlier release, which does not s
 
 // usersOpForRestorePoint is usersOp for the users that a restore point holds. It fails with errNoUsers if the source
 // did not store any.
-func (s *Service) usersOpForRestorePoint(follower *backup.Follower, point *backup.RestorePoint) (*cluster.FollowUsers, error) {
+func (s *Service) usersOpForRestorePoint(follower *backup.Follower, point *backup.RestorePoint) (*metadata.FollowUsers, error) {
 	if !point.HasUsers() {
 		return nil, errNoUsers
 	}
@@ -30,11 +30,11 @@ func (s *Service) usersOpForRestorePoint(follower *backup.Follower, point *backu
 	return s.usersOp(lines)
 }
 
-// usersOp returns the operation that gives the standby the source's users, in the form of cluster.Users.Lines, or nil
+// usersOp returns the operation that gives the standby the source's users, in the form of metadata.Users.Lines, or nil
 // if it already has them. It tries the operation on the local metadata, and fails if it would be refused.
-func (s *Service) usersOp(lines [][]byte) (*cluster.FollowUsers, error) {
+func (s *Service) usersOp(lines [][]byte) (*metadata.FollowUsers, error) {
 	d := s.node.View().Metadata
-	o := &cluster.FollowUsers{Users: UsersToFollow(lines, s.config.Load(), d.Users)}
+	o := &metadata.FollowUsers{Users: UsersToFollow(lines, s.config.Load(), d.Users)}
 	next, err := o.Apply(*d)
 	if err != nil || next.Users == d.Users {
 		return nil, err
@@ -44,7 +44,7 @@ func (s *Service) usersOp(lines [][]byte) (*cluster.FollowUsers, error) {
 
 // UsersToFollow returns the source's users that a standby copies. That is all, except that a standby with a password of its own keeps
 // it if the source's default user has only passwords, as from requirepass. own has the standby's users, and may be nil.
-func UsersToFollow(lines [][]byte, v *config.Values, own *cluster.Users) [][]byte {
+func UsersToFollow(lines [][]byte, v *config.Values, own *metadata.Users) [][]byte {
 	ownsDefault := slices.ContainsFunc(own.Lines(), hasOnlyPasswords) && !slices.Contains(own.Followed, "default")
 	if v.RequirePass == "" && !ownsDefault {
 		return lines
@@ -60,7 +60,7 @@ func hasOnlyPasswords(line []byte) bool { return passwordsOnly.Match(line) }
 // applyUsers takes both results of usersOp or usersOpForRestorePoint. It records problem for the status report (nil
 // clears it), and commits o to the cluster metadata unless o is nil. It returns only the error of that commit, never
 // problem.
-func (s *Service) applyUsers(ctx context.Context, o *cluster.FollowUsers, problem error) error {
+func (s *Service) applyUsers(ctx context.Context, o *metadata.FollowUsers, problem error) error {
 	s.setUsersProblem(problem)
 	if o == nil {
 		return nil

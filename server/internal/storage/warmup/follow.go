@@ -7,7 +7,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/control"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/platform/process"
 )
@@ -80,7 +81,7 @@ func (sh *Shard) fetchHotFile(ctx context.Context, known string) ([]byte, error)
 	ctx, cancel := context.WithTimeout(ctx, SaveInterval)
 	defer cancel()
 	var file hotFileBuffer
-	err := sh.node.FetchHotFile(ctx, cluster.NodeID(leader), sh.ID, known, &file)
+	err := sh.node.FetchHotFile(ctx, metadata.NodeID(leader), sh.ID, known, &file)
 	return file.bytes, err
 }
 
@@ -98,7 +99,7 @@ func (b *hotFileBuffer) Write(p []byte) (int, error) {
 
 // OpenFile returns the shard's hot key file for a follower, or an empty one if the follower already has it. It fails
 // unless this node leads the shard.
-func (sh *Shard) OpenFile(q *cluster.HotQuery) (cluster.Snapshot, error) {
+func (sh *Shard) OpenFile(q *control.HotQuery) (control.Snapshot, error) {
 	if !sh.Group.CanRead() {
 		return nil, raftfsm.ErrNotLeader
 	}
@@ -112,17 +113,17 @@ func (sh *Shard) OpenFile(q *cluster.HotQuery) (cluster.Snapshot, error) {
 	return hotFileSnapshot{file}, nil
 }
 
-// hotFileSnapshot implements cluster.Snapshot for sending a hot key file to a follower.
+// hotFileSnapshot implements control.Snapshot for sending a hot key file to a follower.
 type hotFileSnapshot struct{ file []byte }
 
-// Write implements cluster.Snapshot.
+// Write implements control.Snapshot.
 func (s hotFileSnapshot) Write(_ context.Context, to io.Writer) error {
 	_, err := io.Copy(to, bytes.NewReader(s.file))
 	return err
 }
 
-// WhenOver implements cluster.Snapshot. The file is in memory, so it never becomes invalid.
+// WhenOver implements control.Snapshot. The file is in memory, so it never becomes invalid.
 func (hotFileSnapshot) WhenOver(func()) (stop func()) { return func() {} }
 
-// Close implements cluster.Snapshot.
+// Close implements control.Snapshot.
 func (hotFileSnapshot) Close() error { return nil }

@@ -23,7 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/local"
@@ -50,8 +50,8 @@ type Node interface {
 	NewTask(work.Kind) *work.Task
 	// LoadWhile loads a shard's cold data while more returns true.
 	LoadWhile(ctx context.Context, shard uint32, more func() bool)
-	// FetchHotFile calls cluster.Client.Hot on another node.
-	FetchHotFile(ctx context.Context, from cluster.NodeID, shard uint32, known string, to io.Writer) error
+	// FetchHotFile calls control.Client.Hot on another node.
+	FetchHotFile(ctx context.Context, from metadata.NodeID, shard uint32, known string, to io.Writer) error
 }
 
 // Shard tracks the loading of a shard's hot keys, from its own list or from the leader's.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
 )
 
@@ -12,8 +12,8 @@ import (
 func observe(h *History, masters string) {
 	m := &membership.ClusterMap{Self: "a"}
 	for slot, id := range masters {
-		only := cluster.Range{From: uint16(slot), To: uint16(slot)}
-		m.Shards = append(m.Shards, membership.ClusterShard{Leader: string(id), Slots: []cluster.Range{only}})
+		only := metadata.Range{From: uint16(slot), To: uint16(slot)}
+		m.Shards = append(m.Shards, membership.ClusterShard{Leader: string(id), Slots: []metadata.Range{only}})
 	}
 	h.Observe(func() *membership.ClusterMap { return m })
 }

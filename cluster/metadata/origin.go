@@ -1,0 +1,29 @@
+package metadata
+
+// originLevel is the feature level from which the metadata has an Origin.
+const originLevel = 14
+
+// Origin describes where a restored or recovered cluster has left the history of its predecessor. Until the cluster has a backup of its
+// own, a shard is recovered from the predecessor's.
+type Origin struct {
+	Cluster string `json:"cluster"`
+	// Shards has the last entry that each shard has taken over. It is nil if the shards have continued their logs.
+	Shards map[uint32]Position `json:"shards,omitempty"`
+}
+
+// WithOrigin returns d with an origin, if its feature level allows that.
+func (d Cluster) WithOrigin(o Origin) Cluster {
+	d.Origin = nil
+	if d.Level() >= originLevel && o.Cluster != "" {
+		d.Origin = &o
+	}
+	return d
+}
+
+// KnownOrigin returns the cluster's origin. Without one in the metadata, that is stored, from the data directory. d may be nil.
+func (d *Cluster) KnownOrigin(stored Origin) Origin {
+	if d == nil || d.Origin == nil {
+		return stored
+	}
+	return *d.Origin
+}

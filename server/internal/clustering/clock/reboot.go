@@ -5,17 +5,16 @@ import (
 	"os"
 	"time"
 
-	"github.com/larder-db/larder/cluster/status"
 	"github.com/larder-db/larder/internal/backoff"
 )
 
 // After a reboot, a hardware clock that is ahead looks like downtime, and would expire keys. If a time service has set the machine's
-// clock before, the node therefore waits until it has done so again. If that does not happen, the downtime does not count.
+// clock before, the node therefore waits until it has done so again. If that takes too long, it trusts the clock, as Redis does.
 //
 // An empty file exists once the node has seen the clock synchronized. Its modification time is when the node last ran.
 
 const (
-	// maxTrustedDowntime is the longest downtime that counts without a synchronized clock, so that a plain reboot waits for nothing.
+	// maxTrustedDowntime is the longest downtime that causes no wait, so that a plain reboot waits for nothing.
 	maxTrustedDowntime = 5 * time.Minute
 	// syncTimeout limits the wait for the time service.
 	syncTimeout = 30 * time.Second
@@ -48,9 +47,8 @@ func (m *Monitor) verifyDowntime(ctx context.Context) error {
 			return err
 		}
 	}
-	m.log.Warn("the machine's clock is not synchronized, so the time since the server last ran does not count towards TTLs",
-		"event", "clock", "offset", status.ShardClock{Offset: downtime().Milliseconds()}.Describe())
-	m.clock.Set(info.ModTime().Sub(m.slewed(time.Now())))
+	m.log.Warn("the machine's clock is not synchronized; if it is ahead, keys expire early",
+		"event", "clock", "downtime", downtime().Round(time.Second))
 	_ = os.Remove(m.sync.path) // the time service may be gone for good; otherwise the next boot waits again
 	return nil
 }

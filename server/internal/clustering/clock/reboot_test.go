@@ -11,7 +11,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-func TestDowntimeCountsOnlyWithATrustedClock(t *testing.T) {
+func TestLongDowntimeWaitsForTheTimeService(t *testing.T) {
 	const day, never = 24 * time.Hour, time.Hour
 	for name, c := range map[string]struct {
 		hasNoService    bool
@@ -21,7 +21,7 @@ func TestDowntimeCountsOnlyWithATrustedClock(t *testing.T) {
 	}{
 		"synchronized early":     {downtime: day, counts: day},
 		"corrected in time":      {downtime: time.Hour, ahead: day, syncsAfter: 5 * time.Second, waits: 5 * time.Second, counts: time.Hour + 5*time.Second},
-		"never corrected":        {downtime: time.Hour, ahead: day, syncsAfter: never, waits: syncTimeout},
+		"late time service":      {downtime: day, syncsAfter: never, waits: syncTimeout, counts: day + syncTimeout},
 		"quick reboot":           {downtime: time.Minute, syncsAfter: never, counts: time.Minute},
 		"without a time service": {hasNoService: true, downtime: day, syncsAfter: never, counts: day},
 	} {

@@ -38,12 +38,19 @@ func Boot() (id string, uptime time.Duration) {
 // unsynchronizedError is the maximum error, in microseconds, of a clock that no time service sets.
 const unsynchronizedError = 16_000_000
 
-// IsClockSynchronized reports whether a time service has set the machine's clock. Like systemd, it ignores STA_UNSYNC, which some
-// services leave set to keep the kernel from writing the hardware clock.
+// IsClockSynchronized reports whether a time service has set the machine's clock.
 func IsClockSynchronized() bool {
 	var state unix.Timex // without modes, the call only reads
 	_, err := unix.Adjtimex(&state)
-	return err == nil && state.Maxerror < unsynchronizedError
+	return err == nil && isSynchronized(&state)
+}
+
+// isSynchronized interprets the kernel's state. Like systemd, it ignores STA_UNSYNC alone, which some services leave set to keep the
+// kernel from writing the hardware clock. ntpd and NTPsec set it together with STA_PLL until they are synchronized, and report a tiny
+// maximum error during that time.
+func isSynchronized(state *unix.Timex) bool {
+	const ntpdIsStarting = unix.STA_UNSYNC | unix.STA_PLL
+	return state.Maxerror < unsynchronizedError && state.Status&ntpdIsStarting != ntpdIsStarting
 }
 
 // Suspended returns the total time for which the machine has been suspended since its boot, or 0 if that is unknown.

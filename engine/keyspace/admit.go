@@ -167,6 +167,33 @@ func (ks *Keyspace) AfterLongEntry(wake func()) bool {
 	return true
 }
 
+// Waiter waits until ready is closed, or gives up with an error. A nil Waiter never gives up.
+type Waiter func(ready <-chan struct{}) error
+
+// rLockWith takes the shared lock between log entries, unless wait gives up during a long one.
+func (ks *Keyspace) rLockWith(wait Waiter) error {
+	if wait == nil {
+		ks.mu.RLock()
+		return nil
+	}
+	ks.mu.rLockDuringEntry()
+	if !ks.InLongEntry() {
+		return nil
+	}
+	ended, returned := make(chan struct{}), make(chan struct{})
+	defer close(returned)
+	ks.AfterLongEntry(func() {
+		close(ended)
+		<-returned // otherwise the next long entry could overtake the caller
+	})
+	ks.mu.RUnlock()
+	err := wait(ended)
+	if err == nil {
+		ks.mu.RLock()
+	}
+	return err
+}
+
 // Unchanged reports whether the keys, their notes and their nodes are the same as before the current long entry. It may
 // return false negatives. The caller holds the shared lock.
 func (ks *Keyspace) Unchanged(keys []Key) bool {

@@ -17,8 +17,8 @@ type keyCopier struct {
 
 // CopyKey calls run under the shared lock, so run must be brief, and copy the data that it needs. If run meets cold data,
 // CopyKey loads that on the caller's goroutine and calls run again. ok is false if the key is too large for that, or
-// does not stay in memory; ReadKey then succeeds.
-func (ks *Keyspace) CopyKey(key []byte, now int64, touch bool, run func(tx *Tx)) (ok bool, err error) {
+// does not stay in memory; ReadKey then succeeds. wait is used during a long log entry.
+func (ks *Keyspace) CopyKey(key []byte, now int64, touch bool, wait Waiter, run func(tx *Tx)) (ok bool, err error) {
 	if b := ks.backlog.Load(); b != nil {
 		return false, nil
 	}
@@ -29,7 +29,9 @@ func (ks *Keyspace) CopyKey(key []byte, now int64, touch bool, run func(tx *Tx))
 	defer ks.copiers.Put(c)
 	for range maxCopyAttempts {
 		c.cold.entries, c.cold.keys = c.cold.entries[:0], c.cold.keys[:0]
-		ks.mu.RLock()
+		if err := ks.rLockWith(wait); err != nil {
+			return false, err
+		}
 		c.tx.Begin(ks, Reading, IndexedDB, now, uint64(now))
 		c.tx.noTouch, c.tx.collector = !touch, &c.cold
 		c.tx.Guard(func() { run(&c.tx) })

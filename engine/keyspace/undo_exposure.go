@@ -33,11 +33,21 @@ func (ks *Keyspace) Exposures() uint64 { return ks.exposure.count.Load() }
 // AwaitUndo returns once the state has no writes of a stopped script that a reader could see. That holds for as long as Exposures
 // equals the result. The undo is waiting for a commit, so a goroutine for which Checkpoint.Commit waits must not call it.
 func (ks *Keyspace) AwaitUndo() (exposures uint64) {
-	exposures = ks.Exposures()
-	if ended := ks.exposure.ended.Load(); ended != nil {
-		<-*ended
-	}
+	exposures, _ = ks.AwaitUndoWith(nil) // a nil Waiter never gives up
 	return exposures
+}
+
+// AwaitUndoWith is AwaitUndo for a caller that may give up.
+func (ks *Keyspace) AwaitUndoWith(wait Waiter) (exposures uint64, err error) {
+	exposures = ks.Exposures()
+	switch ended := ks.exposure.ended.Load(); {
+	case ended == nil:
+	case wait == nil:
+		<-*ended
+	default:
+		err = wait(*ended)
+	}
+	return exposures, err
 }
 
 // lockUnexposed takes the exclusive lock between log entries, outside such a period.

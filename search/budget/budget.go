@@ -128,6 +128,23 @@ func (b *Budget) Check() error {
 	return nil
 }
 
+// Await waits until ready is closed. It returns ErrTimeout if the deadline passes or the query is cancelled before that.
+func (b *Budget) Await(ready <-chan struct{}) error {
+	var expired <-chan time.Time
+	if !b.deadline.IsZero() {
+		expired = time.After(time.Until(b.deadline))
+	}
+	select {
+	case <-ready:
+		return nil
+	case <-expired:
+	case <-b.cancel:
+	case <-b.end:
+	case <-b.abandoned:
+	}
+	return ErrTimeout
+}
+
 // Tick is Check for tight loops. It reads the clock only on some calls, so a step should take at most microseconds.
 func (b *Budget) Tick() error {
 	b.ticks++

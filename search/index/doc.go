@@ -14,7 +14,7 @@
 // Keys begin with the number of an index (4 bytes) and a kind (1 byte). Numbers in keys are big-endian; a field is its
 // position in the schema (2 bytes). Index 0 describes the others. Numbers in values are uvarints.
 //
-//	index 0   P                       format, Progress, the next index number, and 1 if placeholders are complete
+//	index 0   P                       format, Progress, the next index number, and the version of the placeholders
 //	          D number                name, specification
 //	          S number                counters, and the Refresh if there is one
 //	          B number                the slots that remain to be scanned, as a bitmap
@@ -29,6 +29,7 @@
 //	          t field tag 0 0 chunk   a set of IDs (idset.go); a zero byte in the tag is followed by 0xff
 //	          p field chunk           the documents that have the field, if it is text or has INDEXMISSING
 //	          o ID                    why the document is too large to be indexed (placeholder.go)
+//	          m ID                    the fields that such a document is indexed without; all of them if this is absent
 //	          u ID                    the same for a document that cannot be read
 //	          f chunk                 the IDs that are free
 //	          v field …               each document's first vector; see package vector

@@ -44,6 +44,7 @@ const (
 	kindLayer   = 'x'
 
 	kindOversized  = 'o'
+	kindOmitted    = 'm'
 	kindUnreadable = 'u'
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/search/text"
 )
 
-// MaxPostings is the number of distinct words, stems, tags, numbers and locations beyond which a document is not indexed.
+// MaxPostings is the number of distinct words, stems, tags, numbers and locations beyond which a document is indexed only in part.
 const MaxPostings = 100_000
 
 var errTooManyPostings = source.TooLarge("the document has more than %d distinct words, tags and numbers", MaxPostings)
@@ -59,6 +59,11 @@ func analyze(def *schema.Definition, x *source.Fields, stems *stemCache) (*analy
 	if x.Err != nil {
 		return nil, x.Err
 	}
+	return analyzeValues(def, x, stems)
+}
+
+// analyzeValues converts the values that x has, even if it has omitted others.
+func analyzeValues(def *schema.Definition, x *source.Fields, stems *stemCache) (*analysis, error) {
 	a, err := (&analysis{byList: map[string]int{}, stems: stems}).addFields(def, x)
 	if errors.Is(err, errTooManyPostings) { // it may fit without the segments
 		return (&analysis{byList: map[string]int{}, stems: stems, wholeWords: true}).addFields(def, x)
@@ -99,12 +104,17 @@ func (a *analysis) addFields(def *schema.Definition, x *source.Fields) (*analysi
 	}
 	for _, f := range def.Fields { // these do not count towards MaxPostings
 		if hasPresence(f) && x.Has(f) {
-			list := fieldList(kindPresent, f)
-			a.byList[string(list)], a.postings = len(a.postings), append(a.postings, posting{list: list})
+			a.addUncounted(fieldList(kindPresent, f), nil)
 		}
 	}
 	a.length = uint64(min(math.Round(a.weight), math.MaxUint32))
 	return a, nil
+}
+
+// addUncounted adds the posting of a new list, without regard to MaxPostings.
+func (a *analysis) addUncounted(list, value []byte) {
+	a.byList[string(list)] = len(a.postings)
+	a.postings = append(a.postings, posting{list: list, value: value})
 }
 
 // add returns the posting of a list, and creates it if necessary. The pointer is valid until the next call.

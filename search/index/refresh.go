@@ -65,12 +65,15 @@ func (b *Batch) AdvanceRefresh(i, slot int) {
 }
 
 // NeedsUpgrade reports whether an earlier release has written the Store. Its first batch must then call Upgrade.
-func (s *Store) NeedsUpgrade() bool { return s.upgradable || s.lacksPlaceholders }
+func (s *Store) NeedsUpgrade() bool { return s.upgradable || s.placeholders < currentPlaceholders }
 
 // Upgrade schedules the work that brings all indexes to the current format. hidden has the slots that may be importing.
 func (b *Batch) Upgrade(hidden *Slots) {
 	for i, x := range b.indexes {
-		// A refresh adds the placeholders. An index without failures needs it too, because long keys were not counted.
+		// A refresh adds or completes the placeholders. The releases without placeholders did not count long keys as failures.
+		if b.store.placeholders != noPlaceholders && x.Failures == 0 && !b.store.upgradable {
+			continue
+		}
 		again := Refresh{Fields: len(x.Def.Fields)}
 		if x.Refresh != nil {
 			again.Fields, again.Format = x.Refresh.Fields, x.Refresh.Format
@@ -84,5 +87,5 @@ func (b *Batch) Upgrade(hidden *Slots) {
 			b.edit(i).Refresh = &Refresh{Fields: len(x.Def.Fields), Format: true}
 		}
 	}
-	b.store.upgradable, b.store.lacksPlaceholders = false, false
+	b.store.upgradable, b.store.placeholders = false, currentPlaceholders
 }

@@ -61,19 +61,18 @@ type Progress struct {
 
 // Store is the database of one replica. Begin, Flush, Throttle, Maintain and Close must not be called concurrently.
 type Store struct {
-	options    Options
-	db         kv.DB
-	progress   Progress
-	nextNumber uint32
-	upgradable bool // it has upgradableVersion
-	// lacksPlaceholders is set if its last writer has omitted the documents that are too large.
-	lacksPlaceholders bool
-	hasLongKeys       bool // it has longKeysVersion
-	stems             stemCache
-	records           *recordCache
-	published         uint64 // the sequence of the current view
-	unchecked         int    // bytes written since Throttle last examined the database
-	liveBytes         int64  // the last estimate of Maintain
+	options      Options
+	db           kv.DB
+	progress     Progress
+	nextNumber   uint32
+	upgradable   bool   // it has upgradableVersion
+	placeholders uint64 // their version, as of its last writer
+	hasLongKeys  bool   // it has longKeysVersion
+	stems        stemCache
+	records      *recordCache
+	published    uint64 // the sequence of the current view
+	unchecked    int    // bytes written since Throttle last examined the database
+	liveBytes    int64  // the last estimate of Maintain
 
 	opened            time.Time
 	lastWrite         atomic.Int64 // relative to opened
@@ -108,7 +107,7 @@ const (
 
 // Open opens the database in o.Dir, or creates an empty one. If it fails, the caller should Remove the directory.
 func Open(o Options) (_ *Store, err error) {
-	s := &Store{options: o, nextNumber: 1, closing: make(chan struct{}), failed: make(chan struct{})}
+	s := &Store{options: o, nextNumber: 1, placeholders: currentPlaceholders, closing: make(chan struct{}), failed: make(chan struct{})}
 	s.records, s.mu.views = newRecordCache(cmp.Or(o.RecordCacheSize, o.MemTableSize)), map[*View]struct{}{}
 	if s.db, err = kv.Open(o.Dir, pebbleOptions(s)); err != nil {
 		return nil, err
@@ -196,7 +195,7 @@ func (s *Store) appendProgress(b []byte) []byte {
 		version = longKeysVersion
 	}
 	b = varint.Append(b, version, s.progress.Complete, s.progress.Checkpoint, s.progress.Newest, s.progress.Term, uint64(s.progress.Work), uint64(s.nextNumber))
-	return varint.Append(b, 1) // 0.13.0 ignores this, and drops it
+	return varint.Append(b, currentPlaceholders)
 }
 
 func (s *Store) decodeProgress(value []byte) error {
@@ -208,7 +207,10 @@ func (s *Store) decodeProgress(value []byte) error {
 	}
 	s.progress = Progress{Complete: d.Uvarint(), Checkpoint: d.Uvarint(), Newest: d.Uvarint(), Term: d.Uvarint(), Work: time.Duration(d.Uvarint())}
 	s.nextNumber = uint32(d.Uvarint())
-	s.lacksPlaceholders = !d.More()
+	s.placeholders = noPlaceholders
+	if d.More() {
+		s.placeholders = d.Uvarint()
+	}
 	return decodeError(&d)
 }
 

@@ -28,7 +28,7 @@ const (
 
 // Update makes an index reflect the current values of a key. x is nil if the key holds no document for the index. A
 // document that cannot be indexed is counted in Stats.Failures. It is removed, or replaced by a placeholder if it is too
-// large or unreadable.
+// large or unreadable. Update may then omit fields of x.
 func (b *Batch) Update(i int, key []byte, x *source.Fields) error {
 	index, slot := b.indexes[i], int(keyspace.Slot(key))
 	entryKey := appendEntryKey(nil, index.number, slot, key)
@@ -53,7 +53,7 @@ func (b *Batch) Update(i int, key []byte, x *source.Fields) error {
 	}
 	e := b.edit(i)
 	a, failure := analyze(index.Def, x, &b.store.stems)
-	if p := placeholder(key, failure); p != nil {
+	if p := placeholder(index.Def, key, x, failure, &b.store.stems); p != nil {
 		a, next.fingerprint = p, placeholderFingerprint
 		b.store.hasLongKeys = b.store.hasLongKeys || len(key) > source.MaxKeyBytes
 	}
@@ -86,7 +86,7 @@ func (b *Batch) put(e *edit, entryKey, key []byte, old, next *entry, a *analysis
 	}
 	next.id = old.id
 	err = b.putPostings(e, old, next, a)
-	if isNew || old.fingerprint.Vectors != next.fingerprint.Vectors {
+	if isNew || old.fingerprint.Vectors != next.fingerprint.Vectors || next.fingerprint == placeholderFingerprint {
 		err = errors.Join(err, b.putVectors(e, next.id, a.vectors, isNew))
 	}
 	b.store.records.invalidate(b.store.published+1, e.number, next.id)

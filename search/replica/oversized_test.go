@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -20,7 +21,7 @@ import (
 // wantIncomplete checks that a query of the index i fails because of a key.
 func (s *shard) wantIncomplete(key, reason string) {
 	s.t.Helper()
-	_, _, err := s.search("i", Query{Text: "@n:[0 0]"}, nil)
+	_, _, err := s.search("i", Query{Text: "*"}, nil)
 	if text := fmt.Sprint(err); !strings.Contains(text, fmt.Sprintf("%.200q is too large", key)) || !strings.Contains(text, reason) {
 		s.t.Errorf("got the error %v, want one about %.200s and %q", err, key, reason)
 	}
@@ -55,6 +56,75 @@ func TestQueriesFailWhileADocumentIsTooLarge(t *testing.T) {
 			s.do("JSON.SET", "large", "$", `{}`)
 			s.wantTotal("i", "*", 2)
 			s.wantTotal("i", "@n:[0 9]", 1)
+		})
+	}
+}
+
+// manyWords returns a text with too many distinct words.
+func manyWords() string {
+	var words strings.Builder
+	for i := range index.MaxPostings + 1 {
+		fmt.Fprint(&words, i, " ")
+	}
+	return words.String()
+}
+
+// wantOutcomes checks the totals of queries of the index i. A total of -1 stands for an error about a placeholder.
+func (s *shard) wantOutcomes(totals map[string]int) {
+	s.t.Helper()
+	for text, want := range totals {
+		q := Query{Text: text, Dialect: 2, Slop: -1, Limit: -1, Params: map[string][]byte{"zero": make([]byte, 4)}}
+		hits, _, err := s.search("i", q, nil)
+		got := len(hits)
+		if strings.Contains(fmt.Sprint(err), "too large to be indexed") {
+			got, err = -1, nil
+		}
+		if got != want || err != nil {
+			s.t.Errorf("%s: got the total %d and the error %v, want %d", text, got, err, want)
+		}
+	}
+}
+
+func TestOversizedDocumentFailsOnlyQueriesThatCouldMatchIt(t *testing.T) {
+	for reason, body := range map[string]string{"words": manyWords(), "bytes": strings.Repeat("x", source.MaxIndexedBytes)} {
+		inBubble(t, reason, func(t *testing.T) {
+			const one, two = "\x00\x00\x80\x3f", "\x00\x00\x00\x40"
+			s := newShard(t, 1)
+			s.create("i SCHEMA body TEXT title TEXT owner TAG n NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2")
+			s.do("HSET", "small", "body", "hello world", "title", "red fox", "owner", "ann", "n", "1", "v", one)
+			s.do("HSET", "large", "body", body, "title", "fox red", "owner", "bob", "n", "2", "v", two)
+			s.wantOutcomes(map[string]int{
+				"@owner:{ann} hello":               1,
+				`@owner:{ann} "hello world"`:       1,
+				`@title:"red fox"`:                 1,
+				"-@owner:{bob}":                    1,
+				"-(@owner:{bob} | hello)":          0,
+				"@n:[0 1] -absent":                 1,
+				"@n:[0 1] ~hello":                  1,
+				"*=>[KNN 1 @v $zero]":              1,
+				"(hello)=>[KNN 1 @v $zero]":        1,
+				"(@owner:{ann})=>[KNN 5 @v $zero]": 1,
+				"@v:[VECTOR_RANGE 2 $zero]":        1,
+
+				"*":                         -1,
+				"hello":                     -1,
+				"-hello":                    -1,
+				`"hello world"`:             -1,
+				`-"hello world"`:            -1,
+				"@owner:{bob}":              -1,
+				"@owner:{ann} | hello":      -1,
+				"-(@owner:{bob} hello)":     -1,
+				"(hello)=>[KNN 2 @v $zero]": -1,
+			})
+
+			s.do("HSET", "large", "v", "\x00\x00\x00\x00")
+			s.wantOutcomes(map[string]int{"*=>[KNN 1 @v $zero]": -1})
+			s.do("HPEXPIRE", "large", "10", "FIELDS", "1", "owner")
+			s.wantOutcomes(map[string]int{"-@owner:{bob}": 1})
+			s.clock += 20
+			s.wantOutcomes(map[string]int{"-@owner:{bob}": -1})
+			s.do("HSET", "large", "body", "hello")
+			s.wantOutcomes(map[string]int{"hello": 2, "@owner:{bob}": 0})
 		})
 	}
 }
@@ -194,7 +264,7 @@ func (s *shard) editProgress(edit func(db *pebble.DB, key, value []byte) error) 
 	s.must(errors.Join(edit(db, key, value), closer.Close(), db.Flush(), db.Close()))
 }
 
-func TestIndexOfTheLastReleaseLearnsOfOversizedDocuments(t *testing.T) {
+func TestIndexOfAnEarlierReleaseLearnsOfOversizedDocuments(t *testing.T) {
 	for reason, write := range map[string]func(s *shard) (key string){
 		"vectors": func(s *shard) string {
 			s.do("JSON.SET", "large", "$", tooManyVectors)
@@ -208,7 +278,7 @@ func TestIndexOfTheLastReleaseLearnsOfOversizedDocuments(t *testing.T) {
 		inBubble(t, reason, func(t *testing.T) {
 			s := newJSONShard(t)
 			key := write(s)
-			// That release writes no placeholders, and nothing after the next index number.
+			// 0.13.0 writes no placeholders, and nothing after the next index number.
 			s.editProgress(func(db *pebble.DB, key, value []byte) error {
 				return errors.Join(db.Set(key, value[:len(value)-1], nil),
 					db.DeleteRange([]byte("\x00\x00\x00\x01o"), []byte("\x00\x00\x00\x01p"), nil))
@@ -219,6 +289,22 @@ func TestIndexOfTheLastReleaseLearnsOfOversizedDocuments(t *testing.T) {
 			s.wantRebuilds(0)
 		})
 	}
+}
+
+func TestPlaceholderOfTheLastReleaseGetsItsFields(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newJSONShard(t)
+		s.do("JSON.SET", "large", "$", tooManyVectors)
+		s.wantOutcomes(map[string]int{"@n:[0 9]": 1})
+		s.editProgress(func(db *pebble.DB, key, value []byte) error {
+			return errors.Join(db.Set(key, append(slices.Clone(value[:len(value)-1]), 1), nil),
+				db.DeleteRange([]byte("\x00\x00\x00\x01m"), []byte("\x00\x00\x00\x01n"), nil))
+		})
+		s.open(s.disk)
+		synctest.Wait()
+		s.wantOutcomes(map[string]int{"@n:[0 9]": 1, "*": -1})
+		s.wantRebuilds(0)
+	})
 }
 
 func TestLastReleaseRebuildsOnlyIndexesWithLongKeys(t *testing.T) {

@@ -58,6 +58,9 @@ func (r *Results) findNearest(k int, allow, deny *roaring.Bitmap) error {
 	}
 	r.ranked, r.refill = make([]candidate, len(neighbors)), nil
 	for i, n := range neighbors {
+		if r.placeholders != nil && r.placeholders.Contains(n.ID) {
+			return r.searcher.IncompleteError(n.ID)
+		}
 		r.ranked[i] = candidate{id: n.ID, number: n.Distance}
 	}
 	if len(neighbors) == k {

@@ -322,7 +322,10 @@ func readinessOf(x *index.Index) readiness {
 // readiness. The caller must release the view.
 func (r *Replica) awaitView(name string, want readiness, b *budget.Budget) (*index.View, *index.Index, error) {
 	for {
-		exposures := r.keys.AwaitUndo()
+		exposures, err := r.keys.AwaitUndoWith(b.Await)
+		if err != nil {
+			return nil, nil, fmt.Errorf("%w: the shard is undoing a script", err)
+		}
 		v, x, err := r.awaitIndexer(name, want, b)
 		if err != nil || r.keys.Exposures() == exposures {
 			return v, x, err

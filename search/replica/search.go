@@ -50,11 +50,12 @@ type Results struct {
 	dropped  int                     // candidates that have turned out not to match any more
 	refill   func(missing int) error // replaces the used-up candidates with the next ones; nil if there are none
 
-	records   map[uint32]index.Record // that vector searches have read
-	stale     *roaring.Bitmap         // documents that are known to differ from their indexed version
-	vector    []float32               // buffer
-	pageLimit int                     // candidates for the next page, if large documents have cut pages short; otherwise 0
-	pageBytes int                     // memory of the last page
+	records      map[uint32]index.Record // that vector searches have read
+	placeholders *roaring.Bitmap         // that fail a KNN query if they are among the nearest; may be nil
+	stale        *roaring.Bitmap         // documents that are known to differ from their indexed version
+	vector       []float32               // buffer
+	pageLimit    int                     // candidates for the next page, if large documents have cut pages short; otherwise 0
+	pageBytes    int                     // memory of the last page
 }
 
 // Search starts a query. It waits until the index reflects all applied entries, and matches documents as of the time
@@ -143,10 +144,10 @@ func (r *Results) evaluate() (err error) {
 			return err
 		}
 	}
-	if err := r.checkComplete(within, expired); err != nil {
+	changed.AndNot(expired)
+	if err := r.checkComplete(within, expired, changed); err != nil {
 		return err
 	}
-	changed.AndNot(expired)
 	r.stale.Or(changed)
 	if _, all := r.filter.(*query.All); all && r.knn != nil && !r.HasInKeys {
 		return r.rankNearest(nil, expired)
@@ -161,6 +162,9 @@ func (r *Results) evaluate() (err error) {
 	matches.AndNot(expired)
 	if err := r.rematch(matches, changed); err != nil {
 		return err
+	}
+	if r.placeholders != nil {
+		matches.Or(r.placeholders)
 	}
 	if err := r.budget.Grow(int(matches.GetSizeInBytes())); err != nil {
 		return err
@@ -180,13 +184,17 @@ func (r *Results) evaluate() (err error) {
 	return r.rank(matches)
 }
 
-// checkComplete returns an error if the query could see a document that the index has only as a placeholder.
-func (r *Results) checkComplete(within, ignored *roaring.Bitmap) error {
-	scope := index.Scope{Within: within, Ignored: ignored, ListsOversized: r.Oversized}
+// checkComplete returns an error if the query could match a document that the index has only as a placeholder. It sets r.placeholders.
+func (r *Results) checkComplete(within, ignored, changed *roaring.Bitmap) (err error) {
+	scope := index.Scope{Filter: r.filter, Within: within, Ignored: ignored, Changed: changed, ListsOversized: r.Oversized}
+	if r.knn != nil {
+		scope.Nearest = r.knn.Field
+	}
 	if r.allowed != nil {
 		scope.AllowsKey = r.allowed.AllowsKey
 	}
-	return r.searcher.CheckComplete(scope)
+	r.placeholders, err = r.searcher.CheckComplete(scope)
+	return err
 }
 
 // rematch corrects matches for the documents whose hash fields have expired since they were indexed.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"strings"
 	"sync"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/search/budget"
 )
 
 // An undo that waits for a checkpoint lets the indexer read the writes of the stopped script. No query may see them.
@@ -51,6 +53,10 @@ func TestQueriesSeeNoStoppedScript(t *testing.T) {
 					t.Errorf("%s: got %d hits and the error %v, want %d hits", text, len(hits), err, want)
 				}
 			})
+		}
+		b := budget.New(nil, time.Now().Add(time.Second), nil)
+		if _, err := s.replica.Search("i", &Query{Text: "*"}, nil, func() int64 { return s.clock }, b); !errors.Is(err, budget.ErrTimeout) {
+			t.Errorf("a search with a timeout has returned %v, want %v", err, budget.ErrTimeout)
 		}
 		synctest.Wait()
 		close(commit)

@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/search/schema"
 )
 
-// Documents beyond these limits are not indexed, and count as indexing failures. See also SizeError.
+// Documents beyond these limits are indexed only in part, and count as indexing failures. See also SizeError.
 const (
 	MaxKeyBytes     = 32 << 10
 	MaxJSONBytes    = 16 << 20  // of a JSON document in its stored form
@@ -27,6 +27,12 @@ func (e SizeError) Unwrap() error { return e.error }
 
 // TooLarge returns a SizeError.
 func TooLarge(format string, args ...any) error { return SizeError{fmt.Errorf(format, args...)} }
+
+// IsTooLarge reports whether err is a SizeError.
+func IsTooLarge(err error) bool {
+	_, is := errors.AsType[SizeError](err)
+	return is
+}
 
 // Document is a hash or JSON document. It is valid only during the call that it is passed to, and so are its Fields.
 type Document struct {
@@ -61,9 +67,10 @@ func (d *Document) find(name string, path *document.Path) ([][]byte, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	if d.selected += len(places); d.selected > MaxJSONValues {
+	if d.selected+len(places) > MaxJSONValues {
 		return nil, TooLarge("the paths select more than %d values of the document", MaxJSONValues)
 	}
+	d.selected += len(places)
 	nodes := make([][]byte, len(places))
 	for i, at := range places {
 		nodes[i] = d.tree[at : at+document.Size(d.tree[at:])]

@@ -1,9 +1,11 @@
 package source
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"unsafe"
@@ -19,8 +21,10 @@ import (
 type Fields struct {
 	// Expire and FieldExpire are the expiry times of the key and of its first hash field, or 0.
 	Expire, FieldExpire int64
-	// Err is the reason why the values could not be selected. The document is then not indexed.
+	// Err is the reason why not all values could be selected. With a SizeError, those of the other fields remain.
 	Err error
+	// Omitted has the numbers of the fields whose values are missing, because they are too large.
+	Omitted []int
 
 	json   bool
 	values [][][]byte // by field number
@@ -34,45 +38,86 @@ func Unreadable(def *schema.Definition) *Fields {
 	return &Fields{Err: ErrUnreadable, json: def.JSON, values: make([][][]byte, len(def.Fields))}
 }
 
+// maxOverflows is how often the fields of a document may exceed a limit before its remaining fields are omitted without being read.
+const maxOverflows = 4
+
 // Fields selects the values of all fields of def.
 func (d *Document) Fields(def *schema.Definition) *Fields {
 	x := &Fields{Expire: d.expire, FieldExpire: d.fieldExpire, json: def.JSON, values: make([][][]byte, len(def.Fields))}
 	if len(d.key) > MaxKeyBytes {
 		x.Err = TooLarge("the name of the key has %d bytes, and the limit is %d", len(d.key), MaxKeyBytes)
-		return x
 	}
 	defer func() { d.work, d.selected = document.Budget{}, 0 }()
-	size := 0
+	size, overflows := 0, 0
 	for i, f := range def.Fields {
-		if x.values[i], x.Err = d.find(f.Identifier, f.Path); x.Err != nil {
+		readsKeys := f.Type == schema.Numeric || f.Type == schema.Vector // a query does, for the candidates of such a condition
+		if readsKeys && len(d.key) > MaxKeyBytes || overflows == maxOverflows {
+			x.Omit(i)
+			continue
+		}
+		values, err := d.find(f.Identifier, f.Path)
+		if err != nil && !IsTooLarge(err) {
+			clear(x.values)
+			x.Err = err
 			return x
 		}
-		for _, v := range x.values[i] {
-			size += len(v)
+		x.values[i] = values
+		size += totalBytes(values)
+		switch {
+		case err != nil:
+			x.Omit(i)
+		case size > MaxIndexedBytes:
+			x.OmitLargest(MaxIndexedBytes)
+			size, err = x.Bytes(), TooLarge("the indexed values are larger than %d MB", MaxIndexedBytes>>20)
+		default:
+			continue
 		}
-		if size > MaxIndexedBytes {
-			x.Err = TooLarge("the indexed values are larger than %d MB", MaxIndexedBytes>>20)
-			return x
-		}
+		x.Err = cmp.Or(x.Err, err)
+		overflows++
 	}
 	return x
+}
+
+// Omit discards the values of the field with the given number.
+func (x *Fields) Omit(field int) {
+	x.values[field] = nil
+	x.Omitted = append(x.Omitted, field)
+}
+
+// OmitLargest omits the largest fields, until the others have at most maxBytes.
+func (x *Fields) OmitLargest(maxBytes int) {
+	type sized struct{ field, bytes int }
+	fields := make([]sized, len(x.values))
+	for i, values := range x.values {
+		fields[i] = sized{i, totalBytes(values)}
+	}
+	slices.SortStableFunc(fields, func(a, b sized) int { return cmp.Compare(a.bytes, b.bytes) })
+	total := 0
+	for _, f := range fields {
+		total += f.bytes
+		if total > maxBytes {
+			x.Omit(f.field)
+		}
+	}
 }
 
 // Bytes returns the size of the values.
 func (x *Fields) Bytes() (n int) {
 	for _, values := range x.values {
-		for _, v := range values {
-			n += len(v)
-		}
+		n += totalBytes(values)
+	}
+	return n
+}
+
+func totalBytes(values [][]byte) (n int) {
+	for _, v := range values {
+		n += len(v)
 	}
 	return n
 }
 
 // MoveTo copies the values to the end of buf, so that x outlives its Document. It returns the extended buffer.
 func (x *Fields) MoveTo(buf []byte) []byte {
-	if x.Err != nil {
-		clear(x.values)
-	}
 	for _, values := range x.values {
 		for i, v := range values {
 			buf = append(buf, v...)

@@ -46,8 +46,12 @@ func Read(ks *keyspace.Keyspace, key []byte, now int64, touch bool, b *budget.Bu
 		return readOnce(ks, key, now, touch, nil, visit)
 	}
 	for {
-		exposures, visited := ks.AwaitUndo(), false
-		err := readOnce(ks, key, now, touch, b, func(d *Document) error {
+		exposures, err := ks.AwaitUndoWith(b.Await)
+		if err != nil {
+			return err
+		}
+		visited := false
+		err = readOnce(ks, key, now, touch, b, func(d *Document) error {
 			if ks.Exposures() != exposures {
 				return nil
 			}
@@ -67,8 +71,12 @@ func readOnce(ks *keyspace.Keyspace, key []byte, now int64, touch bool, b *budge
 		r.document = Document{}
 		readers.Put(r)
 	}()
+	var wait keyspace.Waiter
+	if b != nil {
+		wait = b.Await
+	}
 	fits := false
-	ok, err := ks.CopyKey(key, now, touch, func(tx *keyspace.Tx) { fits = r.copy(tx, key) })
+	ok, err := ks.CopyKey(key, now, touch, wait, func(tx *keyspace.Tx) { fits = r.copy(tx, key) })
 	switch {
 	case err != nil:
 		return err

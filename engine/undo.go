@@ -88,9 +88,15 @@ func (e *Engine) returnToCommand() error {
 		return err
 	}
 	from, _, _, _, _ := e.Durable()
-	if err := history(from, e.undoer.index-1, e.reapply); err != nil {
+	window := redoWindow{engine: e}
+	if err := history(from, e.undoer.index-1, window.add); err != nil {
 		return err
 	}
+	if err := window.apply(); err != nil {
+		return err
+	}
+	window.collect(e.undoer.entry)
+	window.load()
 	h, rest, err := DecodeHeader(e.undoer.entry)
 	if err != nil {
 		return err

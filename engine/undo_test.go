@@ -46,8 +46,12 @@ func openUndoing(t *testing.T) *testEngine {
 }
 
 // limitedScript returns a logged script with a budget of a million steps and 1 MB.
-func limitedScript(source string) [][]byte {
-	_, args := command.LoggedScriptWithBudget(command.Lookup([]byte("EVAL")), byteArgs("EVAL", source, "0"), nil, 0, "", 1e6, 1<<20)
+func limitedScript(source string) [][]byte { return limitedCall(source, "0") }
+
+// limitedCall is limitedScript with the number of keys, the keys and the arguments.
+func limitedCall(source string, rest ...string) [][]byte {
+	call := append(byteArgs("EVAL", source), byteArgs(rest...)...)
+	_, args := command.LoggedScriptWithBudget(command.Lookup(call[0]), call, nil, 0, "", 1e6, 1<<20)
 	return args
 }
 
@@ -208,6 +212,57 @@ func TestEntryUndoesOneCallOfAScript(t *testing.T) {
 		t.Errorf("%d calls were undone, and the replies are\n%s", len(undone), replies)
 	}
 	e.want("$1", "GET", "n")
+}
+
+func TestEntryRunsOtherCallsOfAnUndoneScript(t *testing.T) {
+	const source = "local n = redis.call('INCR', KEYS[1]) while KEYS[1] == 'large' and ARGV[1] == 'all' do end return n"
+	for level, want := range map[uint8]string{keyspace.NewestLevel: ":1\n:1\n", keyspace.UndoLevel: "had no effect.\n"} {
+		e := openUndoing(t)
+		b := Batch{Replies: &e.out}
+		for _, call := range [][2]string{{"large", "all"}, {"large", "one"}, {"small", "all"}} {
+			args := limitedCall(source, "1", call[0], call[1])
+			b.AddWrite(command.Lookup(args[0]), 0, args)
+		}
+		if err := e.Apply(1, 1, b.Seal(Header{Clock: e.clock, Level: level}), &b); err != nil {
+			t.Fatal(err)
+		}
+		if got := e.out.take(); !undoneError.MatchString(got) || !strings.HasSuffix(got, want) {
+			t.Errorf("level %d: got the replies %q, want an undone script, and %q at the end", level, got, want)
+		}
+	}
+}
+
+// An undo empties the front. It must not read the keys and nodes of the entries that it applies again one after the other.
+func TestUndoLoadsColdDataTogether(t *testing.T) {
+	const keys = 2 * maxCommandsTogether / 3 // the entries exceed one window
+	e, model := openUndoing(t), openUndoing(t)
+	var tail [][][]byte // follows the script in its entry
+	for _, x := range []*testEngine{e, model} {
+		x.Keys().PauseSlotFills(true)
+		fields := []string{"HSET", "hash"}
+		for i := range manyColdMembers {
+			fields = append(fields, coldElement(i), "1")
+		}
+		x.do(fields...)
+		for i := range keys {
+			x.do("MSET", fmt.Sprint("counter", i), "1", fmt.Sprint("deleted", i), strings.Repeat("v", 300), fmt.Sprint("tail", i), "1")
+		}
+		x.saveAll()
+		tail = nil
+		for i := range keys {
+			x.do("INCR", fmt.Sprint("counter", i))
+			x.do("DEL", fmt.Sprint("deleted", i))
+			x.do("HINCRBY", "hash", coldElement(i*17%manyColdMembers), "1")
+			tail = append(tail, byteArgs("INCR", fmt.Sprint("tail", i)))
+		}
+	}
+	before := e.Keys().ColdReads().Blocking
+	e.logged(append([][][]byte{limitedScript("redis.call('INCR', 'counter0') " + endlessLoop)}, tail...)...)
+	if waits := e.Keys().ColdReads().Blocking - before; waits > keys/10 {
+		t.Errorf("the undo has waited for %d single reads, want at most %d", waits, keys/10)
+	}
+	model.logged(tail...)
+	wantSameData(t, "after the undo", e, model)
 }
 
 // The refusal of a command that is redone does not apply to the call with the stopped script.

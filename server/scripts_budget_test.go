@@ -88,7 +88,7 @@ func TestReplayReportsNoUnfinishedScriptAgain(t *testing.T) {
 	}
 }
 
-// A stopped script is refused with the same keys, and after a second stop with any, until its limit is raised.
+// A stopped call is refused until its limit is raised. Calls with another database, key or argument are not.
 func TestStoppedScriptIsRefused(t *testing.T) {
 	t.Parallel()
 	const shortestRefusal = 10 * time.Second
@@ -117,11 +117,15 @@ func checkScriptRefusals(c *servertest.Client) error {
 	}{
 		{call("a", "3e6"), "undone"},
 		{call("a", "3e6"), "refused"},
+		{call("a", "1"), ":1\r\n"},
 		{call("b", "1"), ":1\r\n"},
 		{call("b", "3e6"), "undone"},
-		{call("c", "1"), "refused"},
+		{call("c", "1"), ":1\r\n"},
+		{[]string{"SELECT", "1"}, "+OK"},
+		{call("a", "3e6"), "undone"},
+		{[]string{"SELECT", "0"}, "+OK"},
 		{[]string{"MULTI"}, "+OK"},
-		{call("c", "1"), ""},
+		{call("a", "3e6"), ""},
 		{[]string{"EXEC"}, "-EXECABORT"},
 		{[]string{"CONFIG", "SET", "script-max-steps", "10000000"}, "+OK"},
 		{call("b", "3e6"), ":2\r\n"},

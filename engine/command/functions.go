@@ -117,7 +117,8 @@ func callFunction(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool
 		}
 		tx.Again(keyspace.Riding, tx.DB())
 	}
-	if !mayRunScript(tx, f.Name, w) {
+	in := scriptInput{isFunction: true, name: f.Name, db: tx.DB(), keys: keys, args: rest}
+	if !mayRunScript(tx, &in, w) {
 		return
 	}
 	r := newScriptRunner(tx, o, flags, readOnly, w)
@@ -130,7 +131,7 @@ func callFunction(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool
 	err := r.state.RunFunction(proto, f.Name, keys, rest, r.selectLimits(), w)
 	r.requireLogAfterChance(nil, rest, err)
 	if r.finish(err) {
-		r.replyStopped(err, keys)
+		r.replyStopped(err, &in)
 	}
 }
 

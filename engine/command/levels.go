@@ -74,6 +74,8 @@ const (
 	levelAtomicRefusals = 6
 	// levelTaggedScans: SCAN visits only one slot if its pattern determines that, which changes its cursors and the script cost.
 	levelTaggedScans = 14
+	// levelRefusesEqualCalls: after a script was undone, its entry refuses only the calls with the same database, keys and arguments.
+	levelRefusesEqualCalls = 15
 	// levelTokenLead: LARDER.SLOTS has the step TOKENS.
 	levelTokenLead = 13
 	// levelGeneration6: commands of generation 6 may be logged, and scripts can call them.

@@ -106,7 +106,8 @@ func runScript(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w
 		w.Error(errMsg)
 		return
 	}
-	if !mayRunScript(tx, p.Hash, w) {
+	in := scriptInput{name: p.Hash, db: tx.DB(), keys: keys, args: rest}
+	if !mayRunScript(tx, &in, w) {
 		return
 	}
 	r := newScriptRunner(tx, o, p.Flags, readOnly, w)
@@ -121,7 +122,7 @@ func runScript(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w
 	}
 	r.requireLogAfterChance(p, rest, err)
 	if r.finish(err) {
-		r.replyStopped(err, keys)
+		r.replyStopped(err, &in)
 	}
 }
 

@@ -118,13 +118,13 @@ func (r *scriptRunner) chargeWrite(size int) {
 }
 
 // replyStopped replies for a script that was stopped. If Larder has stopped it after a write, it has the writes undone.
-func (r *scriptRunner) replyStopped(err error, keys [][]byte) {
+func (r *scriptRunner) replyStopped(err error, in *scriptInput) {
 	text := "ERR " + r.describeStop(err)
 	switch {
 	case !r.wrote || r.mode != keyspace.Writing:
 	case r.isUndone(err):
 		r.tx.ReportUnfinishedScript(r.name, r.describeStop(err))
-		r.tx.UndoScript(keyspace.StoppedScript{Function: r.isFunction, Name: r.name, Keys: digestKeys(r.firstDB, keys)})
+		r.tx.UndoScript(in.call())
 		text += "; its writes were undone."
 	default:
 		if !r.tx.UndoesScripts() {

@@ -3,6 +3,7 @@ package command
 import (
 	"bytes"
 	"errors"
+	"slices"
 
 	"github.com/zeebo/xxh3"
 
@@ -14,19 +15,54 @@ import (
 // A script that reaches a limit which Redis does not have, or that an operator stops, has no effect. The engine undoes its writes
 // (keyspace/undo.go), and its messages are dropped. A script's own error keeps both, as in Redis.
 
-// errRepeatedInEntry is the reply to a script of which another call has been undone in the same log entry.
+// errRepeatedInEntry is the reply to a call that repeats one which has been undone in the same log entry.
 const errRepeatedInEntry = "TRYAGAIN An earlier call of this script has just been stopped at a limit. This call had no effect."
 
+// scriptInput is a call of a script or function.
+type scriptInput struct {
+	isFunction bool
+	name       string
+	db         int
+	keys, args [][]byte
+}
+
+// call returns the identity of the call. It hashes all arguments.
+func (in *scriptInput) call() keyspace.ScriptCall {
+	digest := uint64(in.db)<<32 | uint64(len(in.keys))
+	for _, list := range [...][][]byte{in.keys, in.args} {
+		for _, arg := range list {
+			digest = xxh3.HashSeed(arg, digest)
+		}
+	}
+	return keyspace.ScriptCall{Function: in.isFunction, Name: in.name, Digest: digest}
+}
+
+// ScriptCallOf returns the identity of a client's call of a script or function. name is the script's hash, or the function's name.
+func ScriptCallOf(isFunction bool, name string, db int, args [][]byte) keyspace.ScriptCall {
+	in := scriptInput{isFunction: isFunction, name: name, db: db}
+	in.keys, in.args, _ = scriptArgs(args)
+	return in.call()
+}
+
 // mayRunScript reports whether a script runs. If not, it has written the reply, or an earlier run has.
-func mayRunScript(tx *keyspace.Tx, name string, w reply.Writer) bool {
-	if tx.SkipsScript(name) {
+func mayRunScript(tx *keyspace.Tx, in *scriptInput, w reply.Writer) bool {
+	if tx.SkipsScript() {
 		return false
 	}
-	if tx.HasUndone(name) { // a pipeline of such calls would replay the log for each
+	if repeatsUndoneCall(tx, in) { // a pipeline of such calls would replay the log for each
 		w.Error(errRepeatedInEntry)
 		return false
 	}
 	return true
+}
+
+// repeatsUndoneCall reports whether an equal call has been undone earlier in the entry.
+func repeatsUndoneCall(tx *keyspace.Tx, in *scriptInput) bool {
+	undone := tx.UndoneCalls()
+	if !slices.ContainsFunc(undone, func(c keyspace.ScriptCall) bool { return c.Name == in.name }) {
+		return false
+	}
+	return tx.Level() < levelRefusesEqualCalls || slices.Contains(undone, in.call())
 }
 
 // isUndone reports whether a script that has ended with err must have no effect.
@@ -60,18 +96,4 @@ func (r *scriptRunner) releaseMessages(err error) {
 	for _, m := range r.held {
 		r.messages.Publish(m.shard, m.channel, m.text)
 	}
-}
-
-// ScriptKeysDigest returns keyspace.StoppedScript.Keys for a client's call of a script or function.
-func ScriptKeysDigest(db int, args [][]byte) uint64 {
-	keys, _, _ := scriptArgs(args)
-	return digestKeys(db, keys)
-}
-
-func digestKeys(db int, keys [][]byte) uint64 {
-	digest := uint64(db)
-	for _, key := range keys {
-		digest = xxh3.HashSeed(key, digest)
-	}
-	return digest
 }

@@ -509,7 +509,7 @@ func TestWarmForFetchesThePath(t *testing.T) {
 	if err := h.runTrial(&tried, 0, 0, change); err != nil || len(tried.misses) == 0 {
 		t.Fatalf("a trial missed %d nodes (%v), want at least 1", len(tried.misses), err)
 	}
-	if err := h.WarmFor(0, 0, change); err != nil {
+	if err := h.warmFor(new(trial), 0, 0, change); err != nil {
 		t.Fatal(err)
 	}
 	if err := h.runTrial(&tried, 0, 0, change); err != nil || len(tried.misses) != 0 {

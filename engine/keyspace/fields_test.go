@@ -113,7 +113,7 @@ func TestExpiryOfColdFieldsIsWarmed(t *testing.T) {
 	if err := h.runTrial(&tried, 0, 2001, expire); err != nil || len(tried.misses) == 0 {
 		t.Fatalf("a trial missed %d nodes (%v), want at least 1", len(tried.misses), err)
 	}
-	if err := h.WarmFor(0, 2001, expire); err != nil {
+	if err := h.warmFor(new(trial), 0, 2001, expire); err != nil {
 		t.Fatal(err)
 	}
 	if err := h.runTrial(&tried, 0, 2001, expire); err != nil || len(tried.misses) != 0 {
@@ -139,7 +139,7 @@ func TestWarmingForExpiryIsLimitedPerEntry(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, k := range keys {
-		if err := h.WarmFor(0, 2001, func(tx *Tx) { tx.Expire(k.DB, k.Key) }); err != nil {
+		if err := h.warmFor(new(trial), 0, 2001, func(tx *Tx) { tx.Expire(k.DB, k.Key) }); err != nil {
 			t.Fatal(err)
 		}
 		if h.fieldsToWarm != 0 {

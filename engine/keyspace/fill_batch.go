@@ -98,7 +98,7 @@ func (ks *Keyspace) addIfColdLocked(set *ColdSet, m miss) {
 
 // collectMisses returns the misses that are still cold, up to maxFillsPerCall.
 func (ks *Keyspace) collectMisses(list []miss) (set ColdSet) {
-	ks.mu.RLock()
+	ks.mu.rLockDuringEntry()
 	defer ks.mu.RUnlock()
 	for _, m := range list[:min(len(list), maxFillsPerCall)] {
 		ks.addIfColdLocked(&set, m)

@@ -34,8 +34,9 @@ func (tx *Tx) UntilChange(run func()) { tx.untilTrialEnd(run) }
 
 // trial is the transaction of a trial, and the misses of its last run.
 type trial struct {
-	tx     Tx
-	misses missList
+	tx        Tx
+	misses    missList
+	isInEntry bool // see Tx.isInEntry
 }
 
 // Trials holds the misses of several trials until they are fetched together, and a transaction that all trials reuse. The zero
@@ -47,6 +48,9 @@ type Trials struct {
 	fetchedBytes int64 // by FetchForRead, estimated
 }
 
+// SetInEntry sets whether the trials run within a log entry, which has released the latch and waits for them.
+func (t *Trials) SetInEntry(isInEntry bool) { t.last.isInEntry = isInEntry }
+
 // WaitedForDisk reports whether the last FetchMisses was slow.
 func (t *Trials) WaitedForDisk() bool { return t.waited }
 
@@ -57,7 +61,7 @@ func (ks *Keyspace) Try(t *Trials, db int, stamp int64, run func(tx *Tx)) (misse
 		return false, err
 	}
 	if t.last.tx.fieldsRemoved > 0 && len(t.last.misses) > 0 { // later trials need to know how much of fieldsToWarm this command uses
-		return false, ks.WarmFor(db, stamp, run)
+		return false, ks.warmFor(&trial{isInEntry: t.last.isInEntry}, db, stamp, run)
 	}
 	ks.fieldsToWarm -= t.last.tx.fieldsRemoved
 	return len(t.last.misses) > 0, ks.keepMisses(t)
@@ -139,13 +143,12 @@ func (tx *Tx) untilTrialEnd(run func()) (completed bool) {
 	return tx.Guard(run)
 }
 
-// WarmFor alternates trials and fetches for a single command, up to maxFillAttempts times. It is not an error if data is still
+// warmFor alternates trials and fetches for a single command, up to maxFillAttempts times. It is not an error if data is still
 // cold after that; a failed read of the store is.
-func (ks *Keyspace) WarmFor(db int, stamp int64, run func(tx *Tx)) error {
-	var t trial
+func (ks *Keyspace) warmFor(t *trial, db int, stamp int64, run func(tx *Tx)) error {
 	defer func() { ks.fieldsToWarm -= t.tx.fieldsRemoved }()
 	for range maxFillAttempts {
-		if err := ks.runTrial(&t, db, stamp, run); err != nil {
+		if err := ks.runTrial(t, db, stamp, run); err != nil {
 			return err
 		}
 		if len(t.misses) == 0 {
@@ -161,11 +164,12 @@ func (ks *Keyspace) WarmFor(db int, stamp int64, run func(tx *Tx)) error {
 // runTrial resets t and runs a command under the shared lock, up to its first write or a limit. It leaves the misses
 // in t.misses. It returns the transaction's error only if the command ran to its end.
 func (ks *Keyspace) runTrial(t *trial, db int, stamp int64, run func(tx *Tx)) error {
-	ks.mu.RLock()
+	ks.rLockForTrial(t.isInEntry)
 	defer ks.mu.RUnlock()
 	tx := &t.tx
 	tx.Begin(ks, Trying, db, max(stamp, ks.clock.Load()), 0)
 	t.misses, tx.collector = nil, &t.misses
+	tx.isInEntry = t.isInEntry
 	if !tx.untilTrialEnd(func() { run(tx) }) {
 		return nil
 	}

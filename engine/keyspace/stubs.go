@@ -163,7 +163,7 @@ func (ks *Keyspace) FetchHeads(keys []Key) error {
 	}
 	for chunk := range slices.Chunk(keys, maxFillsPerCall) {
 		var set ColdSet
-		ks.mu.RLock()
+		ks.mu.rLockDuringEntry()
 		ks.CollectColdHeads(&set, chunk)
 		ks.mu.RUnlock()
 		if err := ks.fetchAndWait(&set, true); err != nil {

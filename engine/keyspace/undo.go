@@ -29,10 +29,8 @@ type scriptPosition struct {
 
 // undoState is a keyspace's record of stopped scripts. Only the applying goroutine uses it.
 type undoState struct {
-	// skipped has the stopped scripts after the checkpoint, each with the number that the next long script of its entry has.
-	skipped map[scriptPosition]uint64
-	target  scriptPosition // the latest of them
-	stopped StoppedScript  // describes it
+	skipped map[scriptPosition]skippedScript // the stopped scripts after the checkpoint
+	target  scriptPosition                   // the latest of them
 
 	// These are set from BeginRedo until the target is reached.
 	redoing     bool
@@ -42,19 +40,30 @@ type undoState struct {
 	indexes     []IndexDefinition // as the index listener knows them
 }
 
+// skippedScript is a stopped script, which a redo does not run again.
+type skippedScript struct {
+	call       ScriptCall
+	nextScript uint64 // the number of the next long script of its entry
+}
+
 // txUndo is a transaction's part of that state.
 type txUndo struct {
 	enabled  bool
 	position scriptPosition
-	names    []string // of the scripts that were stopped earlier in the entry
+	undone   []ScriptCall // the calls that were stopped earlier in the entry
 }
 
-// StoppedScript describes a script that has been undone.
-type StoppedScript struct {
+// ScriptCall identifies the calls of a script that have the same database, keys and arguments.
+type ScriptCall struct {
 	Function bool
-	Name     string        // the script's hash, or the function's name
-	Keys     uint64        // a digest of its database and its declared keys
-	Cost     time.Duration // of undoing it, by Options.Clock
+	Name     string // the script's hash, or the function's name
+	Digest   uint64 // of the database, the keys and the arguments
+}
+
+// StoppedScript describes a call that has been undone.
+type StoppedScript struct {
+	ScriptCall
+	Cost time.Duration // of undoing it, by Options.Clock
 }
 
 // AllowUndo declares that the caller handles ErrScriptStopped, until the next Begin. It follows SetIndex and SetLevel.
@@ -79,41 +88,44 @@ func (tx *Tx) SetPart(i int) { tx.undo.position.part = i }
 func (tx *Tx) IsRedoing() bool { return tx.undo.enabled && tx.ks.undo.redoing }
 
 // UndoScript fails the transaction with ErrScriptStopped, unless it has failed already. The caller has checked UndoesScripts.
-func (tx *Tx) UndoScript(s StoppedScript) {
+func (tx *Tx) UndoScript(call ScriptCall) {
 	if tx.err != nil {
 		return
 	}
 	u := &tx.ks.undo
 	if u.skipped == nil {
-		u.skipped = map[scriptPosition]uint64{}
+		u.skipped = map[scriptPosition]skippedScript{}
 	}
-	u.target, u.stopped = tx.undo.position, s
-	u.skipped[u.target] = tx.ks.longScripts.Verdicts.NextScript()
+	u.target = tx.undo.position
+	u.skipped[u.target] = skippedScript{call, tx.ks.longScripts.Verdicts.NextScript()}
 	tx.ks.hub.notifyReplaced() // before a Recorder takes the script's effects for complete
 	tx.fail(ErrScriptStopped)
 }
 
 // SkipsScript reports whether the script that is about to run has been stopped before. The caller then does nothing, not even reply.
-func (tx *Tx) SkipsScript(name string) bool {
+func (tx *Tx) SkipsScript() bool {
 	if !tx.UndoesScripts() || len(tx.ks.undo.skipped) == 0 {
 		return false
 	}
 	u := &tx.ks.undo
-	next, skips := u.skipped[tx.undo.position]
+	s, skips := u.skipped[tx.undo.position]
 	if !skips {
 		return false
 	}
-	tx.ks.longScripts.Verdicts.SkipTo(next)
-	tx.undo.names = append(tx.undo.names, name)
+	tx.ks.longScripts.Verdicts.SkipTo(s.nextScript)
+	tx.undo.undone = append(tx.undo.undone, s.call)
 	if u.redoing && tx.undo.position == u.target {
 		tx.endRedo()
 	}
 	return true
 }
 
-// HasUndone reports whether an earlier call of a script in the same entry has been undone.
-func (tx *Tx) HasUndone(name string) bool {
-	return tx.UndoesScripts() && slices.Contains(tx.undo.names, name)
+// UndoneCalls returns the earlier calls of the entry that have been undone, if the current one could be undone too.
+func (tx *Tx) UndoneCalls() []ScriptCall {
+	if !tx.UndoesScripts() {
+		return nil
+	}
+	return tx.undo.undone
 }
 
 // BeginRedo returns to the last checkpoint after ErrScriptStopped. The caller holds the lock for a log entry, and no checkpoint is in
@@ -131,15 +143,21 @@ func (ks *Keyspace) BeginRedo(exposed bool) error {
 	}
 	u.begunAt, u.subscribers, u.indexes = ks.fills.now(), ks.admission.subscribers, ks.catalog().indexes
 	m, _ := ks.store.Meta()
-	maps.DeleteFunc(u.skipped, func(at scriptPosition, _ uint64) bool { return at.index <= m.Index })
+	maps.DeleteFunc(u.skipped, func(at scriptPosition, _ skippedScript) bool { return at.index <= m.Index })
 	ks.mu.feedTracker = nil // it may hold records of the script
 	if err := ks.returnToCheckpointLocked(); err != nil {
 		return err
 	}
 	ks.front.NoteAllChanged()
-	ks.DefersLookups() // a redo loads nothing ahead, so it would read the overwritten keys one by one
 	u.redoing, u.trace, ks.trace = true, ks.trace, nil
 	return nil
+}
+
+// LoadDuringRedo calls load between two entries of a redo, without the latch. load may fetch keys, and run Trials that have SetInEntry.
+func (ks *Keyspace) LoadDuringRedo(load func()) {
+	ks.releaseLatch()
+	defer ks.retakeLatch()
+	load()
 }
 
 // endRedo resumes the notifications, after the last command that is redone.
@@ -153,8 +171,8 @@ func (tx *Tx) endRedo() {
 	if l := ks.mu.indexListener; l != nil && !slices.Equal(u.indexes, ks.catalog().indexes) {
 		l.DefinitionsChanged(tx.index, ks.catalog().indexes)
 	}
-	u.stopped.Cost = ks.fills.now() - u.begunAt
-	ks.longScripts.undone = append(ks.longScripts.undone[max(len(ks.longScripts.undone)-maxUndone, 0):], u.stopped)
+	stopped := StoppedScript{u.skipped[u.target].call, ks.fills.now() - u.begunAt}
+	ks.longScripts.undone = append(ks.longScripts.undone[max(len(ks.longScripts.undone)-maxUndone, 0):], stopped)
 	ks.CancelRedo()
 }
 

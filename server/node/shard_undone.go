@@ -13,11 +13,11 @@ import (
 )
 
 // Undoing a script replays the shard's log on every replica, and empties its memory. A client that repeats such a script must not keep
-// the shard at that, so its calls are refused for a while: first those with the same keys, and after a second stop all. Each replica
-// keeps the record, so that it survives a failover.
+// the shard at that, so calls with the same database, keys and arguments are refused for a while. Other calls of the script may belong
+// to other applications or customers, and are never refused. Each replica keeps the record, so that it survives a failover.
 
 const (
-	// A script is refused for refusalFactor times as long as it took to undo, within these bounds. Each further stop doubles the time.
+	// A call is refused for refusalFactor times as long as it took to undo, within these bounds. A stop after that doubles the time.
 	refusalFactor = 20
 	minRefusal    = 10 * time.Second
 	maxRefusal    = 10 * time.Minute
@@ -32,10 +32,10 @@ type shardScripts struct {
 	killed   atomic.Pointer[keyspace.LongScript] // see KillScript
 }
 
-// refusedScript is the record of a script's last stop.
+// refusedScript is the record of a call's last stop.
 type refusedScript struct {
 	keyspace.StoppedScript
-	repeated      bool // it has been stopped twice
+	loggedUpTo    uint64 // the last index of the log at that time; the refusal could not hold back the calls up to it
 	period, until time.Duration
 	steps, memory int64 // the limits at that time
 }
@@ -63,28 +63,49 @@ func (sh *Shard) noteUndoneScripts() {
 	if old := sh.scripts.refused.Load(); old != nil {
 		list = slices.Clone(*old)
 	}
+	lastIndex, _ := sh.raftLog.LastIndex() // after an error, only the time tells which calls were logged already
 	for _, s := range undone {
-		list = recordStop(list, s, process.Uptime(), sh.Node.config.Load())
+		stop := scriptStop{StoppedScript: s, index: index, lastIndex: lastIndex, now: process.Uptime()}
+		list = recordStop(list, stop, sh.Node.config.Load())
 	}
 	sh.scripts.refused.Store(&list)
 }
 
-// recordStop adds a stopped script to a list, which it may modify.
-func recordStop(list []refusedScript, s keyspace.StoppedScript, now time.Duration, v *config.Values) []refusedScript {
-	list = slices.DeleteFunc(list, func(r refusedScript) bool { return r.isForgotten(now, v) })
-	r := refusedScript{StoppedScript: s, period: max(refusalFactor*s.Cost, minRefusal), steps: v.ScriptMaxSteps, memory: v.ScriptMaxMemory}
-	if i := slices.IndexFunc(list, func(old refusedScript) bool { return old.Function == s.Function && old.Name == s.Name }); i >= 0 {
-		r.repeated, r.period = true, max(r.period, 2*list[i].period)
-		list = slices.Delete(list, i, i+1)
-	}
-	r.period = min(r.period, maxRefusal)
-	r.until = now + r.period
-	return append(list[max(len(list)+1-maxRefusedScripts, 0):], r)
+// scriptStop is a stopped call with the state of the shard after its entry.
+type scriptStop struct {
+	keyspace.StoppedScript
+	index, lastIndex uint64 // of its entry, and of the log
+	now              time.Duration
 }
 
-// ScriptRefusal returns for how much longer a request is refused, or 0. calls reports whether the request calls a script, with its
-// keys unless anyKeys is set.
-func (sh *Shard) ScriptRefusal(calls func(s *keyspace.StoppedScript, anyKeys bool) bool) time.Duration {
+// recordStop adds a stopped call to a list, which it may modify.
+func recordStop(list []refusedScript, s scriptStop, v *config.Values) []refusedScript {
+	list = slices.DeleteFunc(list, func(r refusedScript) bool { return r.isForgotten(s.now, v) })
+	period := max(refusalFactor*s.Cost, minRefusal)
+	if i := slices.IndexFunc(list, func(r refusedScript) bool { return r.ScriptCall == s.ScriptCall }); i >= 0 {
+		old := &list[i]
+		period = max(period, old.period)
+		if wasSentAfterRefusal := s.index > old.loggedUpTo && s.now >= old.until; wasSentAfterRefusal {
+			period = max(period, 2*old.period)
+		}
+		list = slices.Delete(list, i, i+1)
+	}
+	period = min(period, maxRefusal)
+	return append(list[max(len(list)+1-maxRefusedScripts, 0):], refusedScript{
+		StoppedScript: s.StoppedScript,
+		loggedUpTo:    s.lastIndex,
+		period:        period,
+		until:         s.now + period,
+		steps:         v.ScriptMaxSteps,
+		memory:        v.ScriptMaxMemory,
+	})
+}
+
+// MayRefuseScripts reports whether ScriptRefusal may return more than 0.
+func (sh *Shard) MayRefuseScripts() bool { return sh.scripts.refused.Load() != nil }
+
+// ScriptRefusal returns for how much longer a call is refused, or 0.
+func (sh *Shard) ScriptRefusal(call keyspace.ScriptCall) time.Duration {
 	list := sh.scripts.refused.Load()
 	if list == nil {
 		return 0
@@ -96,7 +117,7 @@ func (sh *Shard) ScriptRefusal(calls func(s *keyspace.StoppedScript, anyKeys boo
 			continue
 		}
 		anyCounts = true
-		if now < r.until && calls(&r.StoppedScript, r.repeated) {
+		if now < r.until && r.ScriptCall == call {
 			return r.until - now
 		}
 	}

@@ -19,8 +19,9 @@ import (
 const busyScriptReply = "BUSY An earlier call of this script is still running, and the connection was closed. This call had no effect."
 
 // stoppedScriptReply is the reply to a call that node.Shard.ScriptRefusal refuses.
-const stoppedScriptReply = "ERR An earlier call of this script was stopped at a limit, so it is refused for another %d seconds. " +
-	"This call had no effect. Split its work, or raise script-max-steps or script-max-memory."
+const stoppedScriptReply = "ERR An earlier call of this script with the same keys and arguments was stopped at a limit, " +
+	"so it is refused for another %d seconds. This call had no effect. " +
+	"Split its work, or raise script-max-steps or script-max-memory."
 
 // busyScriptWait is the state of a wait for the end of a script.
 type busyScriptWait struct {
@@ -33,15 +34,15 @@ var forBusyScript = &waitKind{name: "script", charged: waits.OtherCommand, poll:
 	return s.hungUp || x.shard.BusyScript() != x.script
 }}
 
-// awaitBusyScript holds back or drops a write that calls the script with which its shard is busy. It refuses one that calls a
-// script which the shard has just undone.
+// awaitBusyScript holds back or drops a write that calls the script with which its shard is busy. It refuses one that repeats a
+// call which the shard has just undone.
 func (s *session) awaitBusyScript(r *request, ls *loopShard) step {
-	if left := ls.shard.ScriptRefusal(r.callsStopped); left > 0 {
+	if left := r.scriptRefusal(ls.shard); left > 0 {
 		return s.reject(r, fmt.Sprintf(stoppedScriptReply, (left+time.Second-1)/time.Second))
 	}
 	busy := ls.shard.BusyScript()
 	switch {
-	case busy == nil || !r.calls(busy.Function, busy.Name, nil):
+	case busy == nil || !r.calls(busy):
 		return proceed
 	case s.hungUp:
 		return s.reject(r, busyScriptReply)
@@ -50,23 +51,32 @@ func (s *session) awaitBusyScript(r *request, ls *loopShard) step {
 	return retry
 }
 
-// callsStopped is calls for a script that has been undone.
-func (r *request) callsStopped(s *keyspace.StoppedScript, anyKeys bool) bool {
-	if anyKeys {
-		return r.calls(s.Function, s.Name, nil)
+// scriptRefusal returns for how much longer a shard refuses one of the request's scripts, or 0.
+func (r *request) scriptRefusal(shard *node.Shard) (left time.Duration) {
+	if !shard.MayRefuseScripts() {
+		return 0
 	}
-	return r.calls(s.Function, s.Name, &s.Keys)
+	r.anyScript(func(isFunction bool, name string, db int, args [][]byte) bool {
+		left = shard.ScriptRefusal(command.ScriptCallOf(isFunction, name, db, args))
+		return left > 0
+	})
+	return left
 }
 
-// calls reports whether the request, or a command of its transaction, calls the given script or function. keys is the
-// command.ScriptKeysDigest that the call must have, or nil.
-func (r *request) calls(function bool, name string, keys *uint64) bool {
+// calls reports whether the request calls the same script or function as a running call.
+func (r *request) calls(s *keyspace.LongScript) bool {
+	return r.anyScript(func(isFunction bool, name string, _ int, _ [][]byte) bool {
+		return isFunction == s.Function && name == s.Name
+	})
+}
+
+// anyScript reports whether the request, or a command of its transaction, calls a script or function for which test is true.
+func (r *request) anyScript(test func(isFunction bool, name string, db int, args [][]byte) bool) bool {
 	matches := func(desc *command.Command, db int, args [][]byte, p *script.Program) bool {
-		isNamed := !function && p != nil && p.Hash == name
 		if desc.ByFunction() {
-			isNamed = function && string(args[1]) == name
+			return test(true, string(args[1]), db, args)
 		}
-		return isNamed && (keys == nil || *keys == command.ScriptKeysDigest(db, args))
+		return p != nil && test(false, p.Hash, db, args)
 	}
 	if r.exec == nil {
 		return matches(r.entry.Descriptor, r.db, r.args, r.program)

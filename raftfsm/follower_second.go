@@ -10,14 +10,20 @@ import (
 // A group of two replicas has one voter, so that it survives the loss of the other. Raft then commits an entry that only one disk
 // has. The leader therefore applies its entries only after a learner has stored them too, as long as one keeps up.
 
-// maxSecondCopyWait is how long an entry waits for its second copy. The learners that have missed it are not awaited again until
-// they keep up.
-const maxSecondCopyWait = 500 * time.Millisecond
+// An entry waits for its second copy while a learner answers. The learners that have missed it are not awaited again until they
+// have caught up.
+const (
+	// maxLearnerSilence is how long no learner may answer.
+	maxLearnerSilence = 2 * time.Second
+	// maxSecondCopyWait ends the wait for a learner that answers heartbeats, but whose disk has stalled.
+	maxSecondCopyWait   = 10 * time.Second
+	learnerPollInterval = maxLearnerSilence / 8
+)
 
 // idleRetryDelay is how long after such a miss only entries show that a learner keeps up. Other requests need no disk.
 const idleRetryDelay = 10 * time.Second
 
-// recordPace records that the follower has accepted q. It keeps up if it has done so promptly, and lacks no committed entry.
+// recordPace records that the follower has accepted q. It keeps up if it lacks no committed entry, and has not nearly missed this one.
 func (p *progress) recordPace(q *raft.AppendEntriesRequest, sentAt, now time.Duration) {
 	if isHeartbeat(q) || len(q.Entries) == 0 && now < p.idleRetryAt {
 		return
@@ -89,22 +95,45 @@ func (s *followerSet) noneKeepsUp(term uint64) bool {
 	})
 }
 
-// awaitCopy waits until expectsCopy is false. After maxSecondCopyWait, no follower counts as keeping up.
+// awaitCopy waits until expectsCopy is false. If it gives up, no follower counts as keeping up.
 func (s *followerSet) awaitCopy(l *raft.Log, stop <-chan struct{}) {
-	timer := time.NewTimer(maxSecondCopyWait)
-	defer timer.Stop()
+	poll := time.NewTicker(learnerPollInterval)
+	defer poll.Stop()
+	var waited, silence time.Duration
+	responses := s.responsesIn(l.Term)
 	for s.expectsCopy(l) {
 		select {
 		case <-s.acknowledged:
-		case <-timer.C:
-			retryAt := s.now() + idleRetryDelay
-			for _, f := range s.list() {
-				f.updateInTerm(l.Term, func(p *progress) { p.keepsUp, p.idleRetryAt = false, retryAt })
-			}
-			return
+			continue
 		case <-stop:
 			return
+		case <-poll.C:
 		}
+		waited += learnerPollInterval
+		silence += learnerPollInterval
+		if latest := s.responsesIn(l.Term); latest != responses {
+			responses, silence = latest, 0
+		}
+		if silence >= maxLearnerSilence || waited >= maxSecondCopyWait {
+			s.stopAwaiting(l.Term)
+		}
+	}
+}
+
+// responsesIn returns how often the awaited followers have responded in a term.
+func (s *followerSet) responsesIn(term uint64) (responses uint64) {
+	for _, f := range s.list() {
+		if p := f.progressIn(term); p.keepsUp {
+			responses += p.responses
+		}
+	}
+	return responses
+}
+
+func (s *followerSet) stopAwaiting(term uint64) {
+	retryAt := s.now() + idleRetryDelay
+	for _, f := range s.list() {
+		f.updateInTerm(term, func(p *progress) { p.keepsUp, p.idleRetryAt = false, retryAt })
 	}
 }
 

@@ -7,22 +7,45 @@ import (
 	"io"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // voterAndLearner starts a group of two replicas. The learner's syncs take the given time, and the voter's none.
 func voterAndLearner(t *testing.T, sync time.Duration, isReplicated bool) (net *network, voter, learner *diskVoter) {
 	byNode := map[*node]*diskVoter{}
-	net, leader, others := threeVoters(t, withDisk(t, byNode), func(n *node) { n.opts.IsReplicated = func() bool { return isReplicated } })
+	var slowLearner atomic.Pointer[diskVoter]
+	net, leader, others := threeVoters(t, withDisk(t, byNode), func(n *node) {
+		n.opts.IsReplicated = func() bool { return isReplicated }
+		n.opts.Transport = promptHeartbeats{byNode[n].transport, &slowLearner}
+	})
 	if err := errors.Join(leader.group.RemoveServer(others[1].opts.ID, 0), leader.group.DemoteVoter(others[0].opts.ID, 0)); err != nil {
 		t.Fatal(err)
 	}
 	others[1].close()
 	time.Sleep(time.Second)
 	byNode[others[0]].syncTime.Store(int64(sync))
+	slowLearner.Store(byNode[others[0]])
 	return net, byNode[leader], byNode[others[0]]
+}
+
+// promptHeartbeats answers heartbeats while the receiver waits for its disk, as Raft's network transport does.
+type promptHeartbeats struct {
+	*pipelinedTransport
+	slowLearner *atomic.Pointer[diskVoter]
+}
+
+func (w promptHeartbeats) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
+	learner := w.slowLearner.Load()
+	if learner != nil && learner.syncTime.Load() > int64(time.Second) && isHeartbeat(q) {
+		a.Term, a.Success = q.Term, true
+		return nil
+	}
+	return w.pipelinedTransport.AppendEntries(id, to, q, a)
 }
 
 // restartVoter reopens the voter, whose transport has lost its route to the learner when it was closed.
@@ -51,8 +74,8 @@ func TestOnlyVoterWaitsForASecondCopy(t *testing.T) {
 			net.isolate(learner.transport.LocalAddr())
 			return net.heal
 		},
-		"slow disk": func(_ *network, learner *diskVoter) func() {
-			usual := learner.syncTime.Swap(int64(maxSecondCopyWait + 100*time.Millisecond))
+		"stalled disk": func(_ *network, learner *diskVoter) func() {
+			usual := learner.syncTime.Swap(int64(time.Minute))
 			return func() { learner.syncTime.Store(usual) }
 		},
 	} {
@@ -67,15 +90,16 @@ func TestOnlyVoterWaitsForASecondCopy(t *testing.T) {
 					waited += voter.timeWrite(t, fmt.Sprint("alone", i))
 					time.Sleep(100 * time.Millisecond)
 				}
-				if waited != maxSecondCopyWait {
-					t.Errorf("writes waited %v for the failed learner, want %v", waited, maxSecondCopyWait)
+				want := map[string]time.Duration{"partition": maxLearnerSilence, "stalled disk": maxSecondCopyWait}[name]
+				if waited != want {
+					t.Errorf("writes waited %v for the failed learner, want %v", waited, want)
 				}
 				if !voter.group.Stats().OneDisk {
 					t.Error("the voter does not report that writes are on one disk")
 				}
 
 				repair()
-				time.Sleep(20 * time.Second)
+				time.Sleep(2 * time.Minute)
 				if voter.group.Stats().OneDisk {
 					t.Error("the voter still reports that writes are on one disk")
 				}
@@ -83,6 +107,13 @@ func TestOnlyVoterWaitsForASecondCopy(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSlowLearnerIsAwaited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, voter, learner := voterAndLearner(t, 3*time.Second, true)
+		wantTwoCopies(t, voter, learner, "slow")
+	})
 }
 
 // A voter has no acknowledgement of its new term yet when it restarts.

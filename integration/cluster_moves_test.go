@@ -21,8 +21,8 @@ import (
 const (
 	movingChannels = 12
 	movingItems    = 60
-	// maxScanRetries allows for one error from each of the first three nodes, which may have lost slots to a new master.
-	maxScanRetries = 3
+	// maxScanRetries allows for two errors from each of the first three nodes, which may have lost slots to a new master.
+	maxScanRetries = 6
 	// maxUnfollowed limits the MOVED errors of ioredis 5 in one step: its 12 counters fail for the 13 rounds that fit into the
 	// time until a node closes its connection.
 	maxUnfollowed = 12 * 13

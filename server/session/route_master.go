@@ -197,7 +197,8 @@ func (m *master) scanScope(cursor uint64) (scope *index.Slots, position uint64) 
 // new master, and gets no redirection that would correct the list.
 const mastersChanged = "CLUSTERDOWN slots of this node have moved to a new master: get the list of masters again, and retry"
 
-// mustReloadMasters reports whether a command for all shards of this node gets mastersChanged. It does so once for each change.
+// mustReloadMasters reports whether a command for all shards of this node gets mastersChanged. It does so until the client
+// reads the slot map on this connection. A client may read it on another, so the second refusal also closes the connection.
 func (s *session) mustReloadMasters(c route.Call) bool {
 	if c.Scope == route.Shards || s.client.Name == ConsoleName { // a change of functions cannot be repeated; the console lists the nodes first
 		return false
@@ -207,5 +208,19 @@ func (s *session) mustReloadMasters(c route.Call) bool {
 			return false
 		}
 	}
-	return s.host.observeSlots().TakeHandover(&s.knownEpoch)
+	if s.mustListMasters && !s.hasFollowingCommand() {
+		s.inputEnded = true
+		s.conn.PauseReading()
+	}
+	if s.host.observeSlots().TakeHandover(&s.knownEpoch) {
+		s.mustListMasters = true
+	}
+	return s.mustListMasters
+}
+
+func (s *session) hasFollowingCommand() bool {
+	for range s.peekCommands() {
+		return true
+	}
+	return false
 }

@@ -22,6 +22,8 @@ type mapState struct {
 	// knownEpoch is the epoch at which the client connected, except as History.TakeHandover advances it.
 	knownEpoch   stalemap.Epoch
 	redirections stalemap.Redirections
+	// mustListMasters is set from a refusal with mastersChanged until the client reads the slot map.
+	mustListMasters bool
 	// hasPartialInput is set if input remained after the client's commands had run as far as they could.
 	hasPartialInput bool
 	observedInput   uint64 // session.inputs when a redirection last brought the history up to date
@@ -62,6 +64,7 @@ func (s *session) examineInput() {
 // NoteSlotMapRead records that the client gets the current list of masters.
 func (c Client) NoteSlotMapRead() {
 	c.s.host.observeSlots().TakeHandover(&c.s.knownEpoch)
+	c.s.mustListMasters = false
 	c.s.redirections = stalemap.Redirections{}
 }
 

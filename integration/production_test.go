@@ -142,7 +142,7 @@ func (p *productionPage) addUser() {
 func (p *productionPage) asShop(commands ...string) (out string) {
 	p.t.Helper()
 	for _, c := range commands {
-		out += p.run("redis-cli -h 127.0.0.3 -p " + p.base + "2 --tls --cacert ca.crt --user shop --pass another-long-password --no-auth-warning " + c)
+		out += p.run("redis-cli -h 127.0.0.3 -p " + p.base + "2 --tls --cacert ca.crt --user shop --pass $(cat shop.password) --no-auth-warning " + c)
 	}
 	return out
 }
@@ -203,7 +203,7 @@ func (p *productionPage) connectShop() (*redis.SentinelClient, *redis.Client) {
 	}
 	secure := &tls.Config{RootCAs: x509.NewCertPool()}
 	secure.RootCAs.AppendCertsFromPEM(ca)
-	const user, password = "shop", "another-long-password"
+	user, password := "shop", strings.TrimSpace(p.run("cat shop.password"))
 	var addrs []string
 	for i := range 3 {
 		addrs = append(addrs, fmt.Sprintf("127.0.0.%d:%s4", i+1, p.base))

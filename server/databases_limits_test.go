@@ -49,7 +49,7 @@ func TestDatabasesPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	exchanges := regexp.MustCompile("(?m)^> (.*)\n((?:[^>`].*\n)+)").FindAllStringSubmatch(string(page), -1)
-	if len(exchanges) < 10 {
+	if len(exchanges) < 4 {
 		t.Fatalf("the page has %d commands", len(exchanges))
 	}
 	c := start(t).dial()

@@ -106,6 +106,8 @@ type Cluster struct {
 	// Settings has the values of the directives that all nodes share, with "" for a directive's default. Each node keeps its own
 	// value of an absent directive. It is empty below SettingsLevel, and never modified in place.
 	Settings map[string]string `json:"settings,omitempty"`
+	// FileHistory is empty below FileHistoryLevel.
+	FileHistory FileHistory `json:"file_history,omitempty"`
 }
 
 // NodeState determines whether a node should hold replicas.

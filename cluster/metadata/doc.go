@@ -16,6 +16,7 @@
 //	placement.go, ranges.go   the slot maps of databases, and sets of slots
 //	databases*.go, users*.go  the limits of databases, and ACL users
 //	settings.go               the directives that all nodes share; directives.go compares the others
+//	file_history.go           the edits of configuration files that have been applied
 //	no_backup.go              the shards of databases with BACKUP no
 //	together.go               the databases that automatic balancing does not separate
 //	ring.go                   consistent hashing for placing groups

@@ -84,6 +84,7 @@ var ops = map[string]func() Op{
 	"set-auto-balance":       func() Op { return &SetAutoBalance{} },
 	"add-shards-on":          func() Op { return &AddShardsOn{} },
 	"change-users":           func() Op { return &ChangeUsers{} },
+	"record-file-edits":      func() Op { return &RecordFileEdits{} },
 	"change-settings":        func() Op { return &ChangeSettings{} },
 	"seed-users":             func() Op { return &SeedUsers{} },
 	"configure-database":     func() Op { return &ConfigureDatabase{} },

@@ -69,6 +69,7 @@ func Restored(d Cluster, clusterID string, self Node) (Cluster, error) {
 	self.State = NodeUp
 	d.Source, d.RestorePoint, d.Promoted, d.Users = "", nil, nil, withoutFollowed(d.Users)
 	d.Settings = restoredSettings(d.Settings)
+	d.FileHistory = nil // it describes the files of other nodes
 	d.Nodes = append(d.Nodes, self)
 	var held []uint32
 	for _, s := range d.Shards {

@@ -129,7 +129,7 @@ func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launch
 
 	started := make(chan *server.Server, 1)
 	handleSignals(c, started, pid.remove, log)
-	log.Info("starting larder", "version", node.Version, "pid", os.Getpid(), "dir", v.Dir, "appendfsync", v.AppendFsync.String(), "maxmemory", v.MaxMemory.Bytes)
+	log.Info("starting larder", "version", node.Version, "pid", os.Getpid(), "dir", v.Dir, "maxmemory", v.MaxMemory.Bytes)
 	timeout := startTimeout
 	if recovery.RestoresFirst(c) {
 		timeout = math.MaxInt64 // the duration of a restore depends on its size
@@ -147,6 +147,7 @@ func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launch
 		pid.write(log)
 	}
 	started <- srv
+	log.Info("started larder", "appendfsync", c.Load().AppendFsync.String()) // the value in force, which may be the cluster's
 	for _, a := range srv.Addrs() {
 		log.Info("Ready to accept connections", "network", a.Network(), "addr", a.String())
 	}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -30,6 +31,8 @@ type AppliedFiles struct {
 	Directives map[string]string `json:"directives"`
 	// InForce has the cluster's values of the shared directives, which the node needs before it can read the metadata.
 	InForce map[string]string `json:"in_force,omitempty"`
+	// History is a copy of the metadata's, for the same reason.
+	History metadata.FileHistory `json:"history,omitempty"`
 	// DefaultUser is the cluster's line of the default user, for the same reason.
 	DefaultUser []byte `json:"default_user,omitempty"`
 }

@@ -76,8 +76,8 @@ func (h *Host) RewriteConfig() error {
 	if err := h.Config.Rewrite(); err != nil {
 		return err
 	}
-	h.Users.RecordRewrite()
-	h.directives.Record()
+	h.Users.RecordRewrite(context.Background())
+	h.directives.RecordRewrite(context.Background())
 	return nil
 }
 

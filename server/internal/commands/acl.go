@@ -3,6 +3,7 @@ package commands
 //lint:file-ignore ST1005 the messages are redis-server's, to the letter
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"fmt"
@@ -348,7 +349,7 @@ func aclSave(c session.Client, _ [][]byte, w *resp.Writer) {
 		return
 	}
 	var err error
-	c.Work(func() { err = h.Users.SaveFile() }, func(w *resp.Writer) {
+	c.Work(func() { err = h.Users.SaveFile(context.Background()) }, func(w *resp.Writer) {
 		if err != nil {
 			h.Log.Error("the aclfile cannot be written", "error", err)
 			w.Error("ERR There was an error trying to save the ACLs. Please check the server logs for more information")

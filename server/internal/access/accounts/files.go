@@ -19,7 +19,8 @@ import (
 
 // A node applies an item of its files to the cluster when the item differs from the one that the same node applied last. Comparing it
 // with the cluster's users instead would let a node whose files are updated late bring back a revoked password at each restart. For the
-// same reason, a node that joins only records its files, unless the cluster has no users.
+// same reason, a node that joins only records its files, unless the cluster has no users. If another node has applied the same edit
+// (metadata.FileHistory), this one only records it too, because commands may have changed the users since.
 //
 // The items are separate, so that adding a user to a file does not undo a later CONFIG SET requirepass.
 //
@@ -197,15 +198,44 @@ func (m *Manager) forgetRemoved() {
 	}
 }
 
+// editsSince returns the edits that lead from a record to the given digests.
+func editsSince(record, digests map[string]string) map[string]metadata.FileEdit {
+	edits := map[string]metadata.FileEdit{}
+	for item, digest := range digests {
+		if digest != record[item] {
+			edits[item] = metadata.NewFileEdit(record[item], digest)
+		}
+	}
+	return edits
+}
+
+// repeatedItems returns the items whose edits another node has applied. A node that is alone follows its files.
+func (m *Manager) repeatedItems(edits map[string]metadata.FileEdit) map[string]bool {
+	v := m.Cluster.View()
+	if v == nil || len(v.Metadata.Nodes) <= 1 {
+		return nil
+	}
+	repeated := map[string]bool{}
+	for item, edit := range edits {
+		if v.Metadata.FileHistory.Has(item, edit) {
+			repeated[item] = true
+		}
+	}
+	return repeated
+}
+
 // applyFiles applies the changed items of a declaration to the cluster, and records it. A standby keeps the users of its source.
 func (m *Manager) applyFiles(ctx context.Context, d *declaration, joined bool) error {
 	record, kept := m.Applied.Load().Users, m.keptItems(d)
+	edits := editsSince(record, d.digests())
+	var repeated map[string]bool
 	changedItems := func() map[string]bool {
 		if stored := m.Accounts.installed(); record == nil || joined || stored == nil {
 			return m.firstItems(d, stored, joined)
 		}
 		items := d.changedSince(record)
-		maps.DeleteFunc(items, func(item string, _ bool) bool { return kept[item] })
+		repeated = m.repeatedItems(edits)
+		maps.DeleteFunc(items, func(item string, _ bool) bool { return kept[item] || repeated[item] })
 		return items
 	}
 	var changed map[string]bool
@@ -219,8 +249,16 @@ func (m *Manager) applyFiles(ctx context.Context, d *declaration, joined bool) e
 			return err
 		}
 	}
+	maps.DeleteFunc(edits, func(item string, _ metadata.FileEdit) bool { return !changed[item] })
+	if err := m.Cluster.RecordFileEdits(ctx, edits); err != nil {
+		return err
+	}
 	if len(changed) > 0 {
 		m.Log.Info("applied this node's configuration to the cluster's users", "changed", slices.Sorted(maps.Keys(changed)))
+	}
+	if len(repeated) > 0 {
+		m.Log.Info("keeping the cluster's users: another node has already applied the change of this node's configuration",
+			"changed", slices.Sorted(maps.Keys(repeated)))
 	}
 	m.warnOfKept(kept)
 	digests := d.digests()
@@ -262,10 +300,23 @@ func (m *Manager) record(digests map[string]string) {
 	}
 }
 
-// recordUsers saves the users of a declaration as applied, but not its passwords.
-func (m *Manager) recordUsers(d *declaration) {
+// recordCurrent records items whose contents a command has just loaded from the files, or written to them. Other nodes may get
+// the same files.
+func (m *Manager) recordCurrent(ctx context.Context, digests map[string]string) {
+	record, edits := m.Applied.Load().Users, map[string]metadata.FileEdit{}
+	for item, digest := range digests {
+		edits[item] = metadata.NewFileEdit(record[item], digest)
+	}
+	if err := m.Cluster.RecordFileEdits(ctx, edits); err != nil {
+		m.Log.Warn("cannot record in the cluster that this node's files are applied, so a node with the same files applies them again", "error", err)
+	}
+	m.record(digests)
+}
+
+// recordUsers calls recordCurrent for the users of a declaration, but not its passwords.
+func (m *Manager) recordUsers(ctx context.Context, d *declaration) {
 	digests := d.digests()
-	m.record(map[string]string{itemUsers: digests[itemUsers], itemDefault: digests[itemDefault]})
+	m.recordCurrent(ctx, map[string]string{itemUsers: digests[itemUsers], itemDefault: digests[itemDefault]})
 }
 
 // readFiles returns the declaration of a starting node.
@@ -437,26 +488,26 @@ func (m *Manager) LoadFile(ctx context.Context) error {
 		return append(slices.Clone(d.users), u), nil
 	})
 	if err == nil {
-		m.recordUsers(d)
+		m.recordUsers(ctx, d)
 	}
 	return err
 }
 
 // SaveFile implements ACL SAVE. The new file counts as applied, so that a restart does not undo later changes.
-func (m *Manager) SaveFile() error {
+func (m *Manager) SaveFile(ctx context.Context) error {
 	users := m.Accounts.List()
 	if err := config.ReplaceFile(m.Accounts.aclFile(), acl.WriteFile(users)); err != nil {
 		return err
 	}
-	m.recordUsers(newDeclaration(users, m.Accounts.config.Load()))
+	m.recordUsers(ctx, newDeclaration(users, m.Accounts.config.Load()))
 	return nil
 }
 
 // RecordRewrite counts the configuration file as applied, after CONFIG REWRITE has written it.
-func (m *Manager) RecordRewrite() {
+func (m *Manager) RecordRewrite(ctx context.Context) {
 	v := m.Accounts.config.Declared()
 	users, err := m.Accounts.configuredUsers(v)
 	d := newDeclaration(users, v)
 	d.unusable = err != nil || m.Accounts.config.Load().ACLFile != ""
-	m.record(d.digests())
+	m.recordCurrent(ctx, d.digests())
 }

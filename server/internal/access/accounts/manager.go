@@ -19,6 +19,7 @@ type Cluster interface {
 	LatestUsers(ctx context.Context) (*metadata.Users, error)
 	ChangeUsers(ctx context.Context, change func(*metadata.Users) (*metadata.ChangeUsers, error)) (*metadata.Users, error)
 	SpreadSettings(ctx context.Context, passwords [][]byte)
+	RecordFileEdits(ctx context.Context, edits map[string]metadata.FileEdit) error
 }
 
 // Manager keeps a Registry and the users in the cluster metadata in agreement. Its methods may block, so no event loop may call them.

@@ -42,6 +42,13 @@ func (m *fakeMetadata) ChangeUsers(_ context.Context, change func(*metadata.User
 	return m.users, nil
 }
 
+func (m *fakeMetadata) RecordFileEdits(_ context.Context, edits map[string]metadata.FileEdit) (err error) {
+	if m.view != nil && m.view.Level >= metadata.FileHistoryLevel {
+		*m.view.Metadata, err = metadata.RecordFileEdits{Edits: edits}.Apply(*m.view.Metadata)
+	}
+	return err
+}
+
 func openApplied(t *testing.T, dir string) *datadir.Applied {
 	applied, err := datadir.OpenApplied(dir)
 	if err != nil {
@@ -225,4 +232,42 @@ func loadSource(t *testing.T, source string) *config.Config {
 		t.Fatal(err)
 	}
 	return c
+}
+
+// TestEachEditIsAppliedOnce starts two nodes with the same files in turn. A step is a node and its password, or a command.
+func TestEachEditIsAppliedOnce(t *testing.T) {
+	for _, c := range []struct{ name, steps, want string }{
+		{"second node finds the edit later", "0:a 1:a 0:b set:c 1:b", "c"},
+		{"second node has missed two edits", "0:a 1:a 0:b 0:c 1:b", "c"},
+		{"changed back", "0:a 1:a 0:b 1:b 1:a", "a"},
+		{"changed back, and found later", "0:a 1:a 0:b 1:b 0:a set:c 1:a", "c"},
+		{"changed back and forth", "0:a 1:a 0:b 0:a 1:b", "b"},
+	} {
+		for _, form := range []string{"--requirepass|", "--user|default on >"} {
+			first, meta := newManager(t)
+			second, _ := newManager(t)
+			second.Cluster = meta
+			node := metadata.Node{FeatureLevel: metadata.FileHistoryLevel}
+			meta.view = &metadata.View{Level: node.FeatureLevel, Metadata: &metadata.Cluster{Nodes: []metadata.Node{node, node}}}
+			m := first
+			for step := range strings.FieldsSeq(c.steps) {
+				var err error
+				if who, password, _ := strings.Cut(step, ":"); who == "set" {
+					err = m.SetConfig([]config.Pair{{Name: "requirepass", Value: password}}, true, m.Accounts.config.Set)
+				} else {
+					m = map[string]*Manager{"0": first, "1": second}[who]
+					m.Accounts = newRegistry(t, strings.Split(form+password, "|")...)
+					err = m.Start(t.Context(), false, true)
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			for _, password := range []string{"a", "b", "c"} {
+				if got := m.Accounts.Default().MayLogIn([]byte(password)); got != (password == c.want) {
+					t.Errorf("%s, with %s: the password %s works: %t; want only %s", c.name, form, password, got, c.want)
+				}
+			}
+		}
+	}
 }

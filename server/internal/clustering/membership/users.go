@@ -137,6 +137,18 @@ func (m *Member) ChangeSettings(ctx context.Context, o metadata.ChangeSettings) 
 	return err
 }
 
+// RecordFileEdits notes that edits of this node's files are applied, so that no other node applies them again. It does nothing until
+// an upgrade is finalized.
+func (m *Member) RecordFileEdits(ctx context.Context, edits map[string]metadata.FileEdit) error {
+	if v := m.View(); len(edits) == 0 || v == nil || v.Level < metadata.FileHistoryLevel {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, changeUsersTimeout)
+	defer cancel()
+	_, err := m.Meta.Load().Do(ctx, metadata.RecordFileEdits{Edits: edits})
+	return err
+}
+
 // OthersDirectives returns the result of Directives for each other node that is not gone.
 func (m *Member) OthersDirectives(ctx context.Context) (all [][]metadata.Directive, err error) {
 	for _, n := range m.View().Metadata.Nodes {

@@ -4,7 +4,9 @@
 //
 //   - CONFIG SET on any node changes a directive for all.
 //   - A starting node applies each directive that has changed in its files since it last applied them. A node that joins, or has
-//     no record, only records its files, which may be older than the cluster's values.
+//     no record, only records its files, which may be older than the cluster's values. So does one whose edit another node has
+//     applied (metadata.FileHistory), because CONFIG SET may have followed.
+//   - A starting node also applies its appendfsync if that is safer than the cluster's.
 //   - A directive that disappears from a node's files returns to its default only if the node is alone. Otherwise a mistake on one
 //     node would affect all.
 //
@@ -45,6 +47,7 @@ type Cluster interface {
 	LeadsMeta() bool
 	ChangeSettings(ctx context.Context, o metadata.ChangeSettings) error
 	SpreadSettings(ctx context.Context, passwords [][]byte)
+	RecordFileEdits(ctx context.Context, edits map[string]metadata.FileEdit) error
 	Directives() []metadata.Directive
 	OthersDirectives(ctx context.Context) ([][]metadata.Directive, error)
 }
@@ -73,24 +76,7 @@ func New(c *config.Config, member Cluster, applied *datadir.Applied, log *slog.L
 // Preload sets the values that were in force when the node stopped, except those that its files have changed. It runs before the
 // node opens its data, so that no eviction or write follows an outdated file.
 func Preload(c *config.Config, record datadir.AppliedFiles, hasPeers bool) error {
-	return c.SetShared(without(record.InForce, changedSince(record, c.Declared(), hasPeers)))
-}
-
-// changedSince returns the shared directives whose declared values differ from the recorded ones.
-func changedSince(record datadir.AppliedFiles, declared *config.Values, hasPeers bool) map[string]string {
-	if record.Directives == nil {
-		return nil
-	}
-	changed := declared.Shared()
-	maps.DeleteFunc(changed, func(name, value string) bool {
-		recorded, wasSet := record.Directives[name]
-		if !declared.Omits(name) {
-			return wasSet && recorded == value
-		}
-		// The default of appendfsync is its safest value. To keep another one would lose writes that the user takes for durable.
-		return recorded == "" || hasPeers && name != "appendfsync"
-	})
-	return changed
+	return c.SetShared(without(record.InForce, changesToApply(record, c.Declared(), hasPeers)))
 }
 
 // without returns a copy of values that lacks the names of others.
@@ -108,9 +94,9 @@ func without(values, others map[string]string) map[string]string {
 func (m *Manager) Start(ctx context.Context, joined, current bool) {
 	hasPeers := !current || len(m.cluster.View().Metadata.Nodes) > 1
 	if !joined {
-		m.pending = changedSince(m.applied.Load(), m.config.Declared(), hasPeers)
+		m.pending = changesToApply(m.latestRecord(current), m.config.Declared(), hasPeers)
 	}
-	if !hasPeers && len(m.pending) > 0 { // after a recovery, Preload has counted the former peers
+	if len(m.pending) > 0 { // Preload knew neither the latest metadata nor, after a recovery, the number of nodes
 		if err := m.config.SetShared(m.pending); err != nil {
 			m.log.Warn("cannot apply this node's changed directives", "error", err)
 		}
@@ -183,6 +169,7 @@ func (m *Manager) catchUp(ctx context.Context) bool {
 	m.turn <- struct{}{}
 	defer m.release()
 	m.outdated = false
+	dropRepeated(m.pending, m.latestRecord(true), m.config.Declared()) // they may have been applied while this node was down
 	m.takeLocked()
 	return true
 }
@@ -219,6 +206,9 @@ func (m *Manager) storePending(ctx context.Context) error {
 	}
 	if m.isStored() {
 		if err := m.cluster.ChangeSettings(ctx, metadata.ChangeSettings{Values: m.pending}); err != nil {
+			return err
+		}
+		if err := m.recordEdits(ctx, m.pending); err != nil {
 			return err
 		}
 		m.log.Info("applied this node's changed directives to the cluster", "directives", slices.Sorted(maps.Keys(m.pending)))
@@ -280,6 +270,7 @@ func (m *Manager) takeLocked() {
 		stored = without(v.Metadata.Settings, m.pending)
 	}
 	if len(stored) > 0 && maps.Equal(stored, m.taken) {
+		m.recordHistory()
 		return
 	}
 	m.taken = stored
@@ -289,10 +280,14 @@ func (m *Manager) takeLocked() {
 		}
 	}
 	m.recordLocked()
+	m.recordHistory()
 }
 
-// Record saves the state of the node's files after the node itself has rewritten them.
-func (m *Manager) Record() {
+// RecordRewrite saves the state of the node's files after the node itself has rewritten them. Other nodes may get the same files.
+func (m *Manager) RecordRewrite(ctx context.Context) {
+	if err := m.recordEdits(ctx, changedSince(m.applied.Load(), m.config.Declared(), false)); err != nil {
+		m.log.Warn("cannot record in the cluster that this node's directives are applied", "error", err)
+	}
 	m.turn <- struct{}{}
 	defer m.release()
 	m.recordLocked()

@@ -77,6 +77,79 @@ func (m *storingMetadata) ChangeSettings(_ context.Context, o metadata.ChangeSet
 	return nil
 }
 
+func (m *storingMetadata) CatchUp(context.Context) bool { return true }
+
+func (m *storingMetadata) RecordFileEdits(_ context.Context, edits map[string]metadata.FileEdit) (err error) {
+	if m.md.Level() >= metadata.FileHistoryLevel {
+		m.md, err = metadata.RecordFileEdits{Edits: edits}.Apply(m.md)
+	}
+	return err
+}
+
+// TestRestartsChangeNoSettingBack starts two nodes in turn. A step is a node and the value in its files, or a CONFIG SET.
+func TestRestartsChangeNoSettingBack(t *testing.T) {
+	for _, c := range []struct{ name, directive, steps, want string }{
+		{"second node finds the edit later", "backup-interval", "0:1 1:1 0:2 set:3 1:2", "3"},
+		{"second node has missed two edits", "backup-interval", "0:1 1:1 0:2 0:3 1:2", "3"},
+		{"changed back", "backup-interval", "0:1 1:1 0:2 1:2 1:1", "1"},
+		{"changed back, and found later", "backup-interval", "0:1 1:1 0:2 1:2 0:1 set:3 1:1", "3"},
+		{"bulk load", "appendfsync", "0:always 1:always set:no 1:always", "always"},
+		{"bulk load beside a weaker file", "appendfsync", "0:everysec 1:everysec set:no 1:everysec", "everysec"},
+		{"safer command", "appendfsync", "0:everysec 1:everysec set:always 1:everysec", "always"},
+		{"restart during a rolling change", "appendfsync", "0:always 1:always 0:no 1:always 1:no", "no"},
+	} {
+		for _, hasLeader := range []bool{true, false} {
+			node := metadata.Node{FeatureLevel: metadata.FileHistoryLevel}
+			meta := &storingMetadata{md: metadata.Cluster{Nodes: []metadata.Node{node, node}, Settings: map[string]string{}}}
+			running := map[string]*Manager{}
+			var m *Manager
+			for step := range strings.FieldsSeq(c.steps) {
+				who, value, _ := strings.Cut(step, ":")
+				if who != "set" {
+					m = restart(t, running[who], meta, hasLeader, "--"+c.directive, value)
+					running[who] = m
+				} else if err := m.Set([]config.Pair{{Name: c.directive, Value: value}}, true); err != nil {
+					t.Fatal(err)
+				}
+				for _, other := range running {
+					other.Take()
+				}
+			}
+			for who, m := range running {
+				if got := m.config.Load().Text(c.directive); got != c.want {
+					t.Errorf("%s, with a leader at each start: %t: node %s has %s, want %s", c.name, hasLeader, who, got, c.want)
+				}
+			}
+		}
+	}
+}
+
+// restart starts a node on the data directory of stopped, or on a new one if that is nil.
+func restart(t *testing.T, stopped *Manager, meta Cluster, hasLeader bool, args ...string) *Manager {
+	t.Helper()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if stopped == nil {
+		dir := t.TempDir()
+		check(datadir.MarkNothingApplied(dir))
+		applied, err := datadir.OpenApplied(dir)
+		check(err)
+		stopped = &Manager{applied: applied}
+	}
+	loaded, _, err := config.Load(config.Options{Args: args, Memory: 1 << 30})
+	check(err)
+	check(Preload(loaded, stopped.applied.Load(), true))
+	m := New(loaded, meta, stopped.applied, slog.New(slog.DiscardHandler))
+	m.Start(t.Context(), false, hasLeader)
+	m.catchUp(t.Context())
+	check(m.storePending(t.Context()))
+	return m
+}
+
 // TestOmittedDirectives starts a node with each of several values of a directive. "-" omits it, and "set" begins a CONFIG SET.
 func TestOmittedDirectives(t *testing.T) {
 	for _, c := range []struct {
@@ -94,6 +167,7 @@ func TestOmittedDirectives(t *testing.T) {
 		{name: "reset and added again", directive: "overflow", nodes: 3, steps: []string{"no", "-", "set yes", "no"}, want: "no"},
 		{name: "default added", directive: "overflow", nodes: 3, steps: []string{"-", "set no", "yes"}, want: "yes"},
 		{name: "default unchanged", directive: "overflow", nodes: 3, steps: []string{"yes", "set no", "yes"}, want: "no"},
+		{name: "durability returns after a command", directive: "appendfsync", nodes: 1, steps: []string{"-", "set no", "-"}, want: "always"},
 		{name: "durability returns", directive: "appendfsync", nodes: 3, steps: []string{"everysec", "-"}, want: "always"},
 	} {
 		dir := t.TempDir()

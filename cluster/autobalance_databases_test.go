@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,14 +17,13 @@ type databaseUse struct {
 	writes float64
 }
 
-// newDatabaseCluster returns a finalized cluster of three nodes with plain clients, and one shard with the first databases.
+// newDatabaseCluster returns a cluster of three nodes with plain clients, and one shard with the first databases.
 func newDatabaseCluster(t *testing.T, uses ...databaseUse) *balancedCluster {
 	c := newBalancedCluster(t, 3, 1, 0)
 	c.plain, c.databases = true, map[int]databaseUse{}
 	for db, use := range uses {
 		c.databases[db] = use
 	}
-	c.setLevel(metadata.DatabaseBalanceLevel)
 	return c
 }
 
@@ -102,21 +100,12 @@ func TestAutoBalanceKeepsDatabasesTogether(t *testing.T) {
 		"combined":       func(c *balancedCluster) { c.combined.Add(dbs(0, 7)); c.combined.Add(dbs(7, 1)) },
 		"moved together": func(c *balancedCluster) { c.apply(metadata.MoveDatabases{Databases: dbs(0, 1, 7)}) },
 		"named together": func(c *balancedCluster) { c.apply(metadata.MoveDatabases{Databases: dbs(0, 1, 7), To: 1}) },
-		"moved before the finalization": func(c *balancedCluster) {
-			c.setLevel(metadata.MinLevel)
+		"moved by a release that kept no groups": func(c *balancedCluster) {
 			c.apply(metadata.MoveDatabases{Databases: dbs(0, 1, 7)})
-			if c.rest(); c.d.Together != nil {
-				t.Errorf("the previous release cannot read the groups %v", c.d.Together)
-			}
-			c.d = c.d.Clone()
-			for i := range c.d.Nodes {
-				c.d.Nodes[i].Release = "0.14.0"
-			}
-			c.apply(metadata.Finalize{Level: metadata.DatabaseBalanceLevel})
-			c.d = c.d.Clone()
-			for i := range c.d.Nodes {
-				c.d.Nodes[i].Release = sizedNode(1).Release
-			}
+			c.rest()
+			c.setLevel(13)
+			c.d.Together = nil
+			c.d = c.d.RaisedToMinLevel("amd64")
 		},
 	} {
 		c := newDatabaseCluster(t, busyDatabase, busyDatabase, busyDatabase, busyDatabase)
@@ -154,17 +143,5 @@ func TestMoveOfDatabasesEnds(t *testing.T) {
 		if c.rest(); len(c.d.Shards) != 1 || len(c.d.Placements) > 0 {
 			t.Errorf("after %s, the placements are %v", name, c.d.AllPlacements())
 		}
-	}
-}
-
-func TestConsentNeedsTheFinalization(t *testing.T) {
-	c := newDatabaseCluster(t)
-	c.setLevel(metadata.MinLevel)
-	if _, err := (metadata.SetAutoBalance{Mode: metadata.BalanceOn, Databases: true}).Apply(c.d); !errors.Is(err, metadata.ErrRefused) || !strings.Contains(err.Error(), "finalize") {
-		t.Errorf("got %v, want a refusal", err)
-	}
-	c.combined.Add(dbs(0, 1))
-	if c.rest(); c.d.Together != nil {
-		t.Errorf("the previous release cannot read the groups %v", c.d.Together)
 	}
 }

@@ -47,7 +47,6 @@ func newGrownCluster(t *testing.T, use databaseUse) *balancedCluster {
 func TestRemovalMergesSpreadShards(t *testing.T) {
 	for _, autoBalance := range []bool{false, true} {
 		c := newBalancedCluster(t, 3, 3, 2)
-		c.setLevel(metadata.DatabaseBalanceLevel)
 		c.apply(metadata.SetAutoBalance{Mode: metadata.BalanceOn})
 		c.add(3)
 		c.rest()
@@ -96,18 +95,12 @@ func TestRemovalKeepsShardsThatAreNeeded(t *testing.T) {
 		},
 		"a chosen number of shards": func() (*balancedCluster, []int) {
 			c := newBalancedCluster(t, 6, 12, 1)
-			c.setLevel(metadata.DatabaseBalanceLevel)
 			return c, []int{4, 5, 6}
 		},
 		"busy databases that auto-balance would separate": func() (*balancedCluster, []int) {
 			c := newGrownCluster(t, busyDatabase)
 			c.apply(metadata.SetAutoBalance{Mode: metadata.BalanceOn, Databases: true})
 			c.rest()
-			return c, []int{4, 5, 6}
-		},
-		"before the finalization": func() (*balancedCluster, []int) {
-			c := newGrownCluster(t, largeDatabase)
-			c.setLevel(metadata.MinLevel)
 			return c, []int{4, 5, 6}
 		},
 	} {

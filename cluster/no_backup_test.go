@@ -8,20 +8,7 @@ import (
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/cluster/status"
-	"github.com/larder-db/larder/engine/keyspace"
 )
-
-// newFinalizedCluster returns a cluster with one shard, at the feature level that the setting needs.
-func newFinalizedCluster(t *testing.T, nodes int, share float64) *sizedCluster {
-	c := newSmallCluster(t, nodes, 1, share)
-	if _, err := (metadata.ConfigureDatabase{NoBackup: new(true)}).Apply(c.d); !errors.Is(err, metadata.ErrRefused) {
-		t.Fatalf("got the error %v before the finalization, want a refusal", err)
-	}
-	for i := range c.d.Nodes {
-		c.d.Nodes[i].FeatureLevel = keyspace.NoBackupLevel
-	}
-	return c
-}
 
 func (c *sizedCluster) setNoBackup(db int, noBackup bool) {
 	c.t.Helper()
@@ -48,7 +35,7 @@ func (c *sizedCluster) finishBackupMoves(want string) {
 }
 
 func TestDatabasesWithoutBackupGetShardsOfTheirOwn(t *testing.T) {
-	c := newFinalizedCluster(t, 3, 0.1)
+	c := newSmallCluster(t, 3, 1, 0.1)
 	c.setNoBackup(0, true)
 	if !plan.IsBackupSettingPending(&c.d, 0) || plan.IsBackupSettingPending(&c.d, 1) || !c.d.OmittedDatabases().IsZero() {
 		t.Fatal("the setting alone must change only what is pending")
@@ -79,7 +66,7 @@ func TestDatabasesWithoutBackupGetShardsOfTheirOwn(t *testing.T) {
 }
 
 func TestChangingBackupBackCancelsTheMove(t *testing.T) {
-	c := newFinalizedCluster(t, 3, 0.1)
+	c := newSmallCluster(t, 3, 1, 0.1)
 	c.setNoBackup(0, true)
 	c.beginBackupMove()
 	piece := c.startPiece()
@@ -96,7 +83,7 @@ func TestChangingBackupBackCancelsTheMove(t *testing.T) {
 }
 
 func TestNoPieceMovesOutOfTheBackupsAgainstTheSetting(t *testing.T) {
-	c := newFinalizedCluster(t, 3, 0.1)
+	c := newSmallCluster(t, 3, 1, 0.1)
 	c.setNoBackup(0, true)
 	c.beginBackupMove()
 	c.step(plan.ReshardInputs{})
@@ -108,7 +95,7 @@ func TestNoPieceMovesOutOfTheBackupsAgainstTheSetting(t *testing.T) {
 }
 
 func TestBackupMoveThatDoesNotFitIsReported(t *testing.T) {
-	c := newFinalizedCluster(t, 3, 0.9)
+	c := newSmallCluster(t, 3, 1, 0.9)
 	c.setNoBackup(0, true)
 	if _, err := plan.BeginBackupMove(c.d, dbs(0), c.sizes(true), 0); !errors.Is(err, metadata.ErrRefused) {
 		t.Errorf("got the error %v, want a refusal", err)
@@ -119,7 +106,7 @@ func TestBackupMoveThatDoesNotFitIsReported(t *testing.T) {
 }
 
 func TestShrinkingMergesOnlyShardsOfOneKind(t *testing.T) {
-	c := newFinalizedCluster(t, 6, 0.1)
+	c := newSmallCluster(t, 6, 1, 0.1)
 	c.setNoBackup(0, true)
 	c.finishBackupMoves("0")
 	c.finishPlacement(metadata.MoveDatabases{Databases: dbs(1)})

@@ -310,7 +310,7 @@ func FuzzDecodeEntry(f *testing.F) {
 	f.Add([]byte{})
 	f.Add(append(make([]byte, entryHeader), 0, 0xff, 0xff, 0xff, 0x7f))
 	get := make([]byte, entryHeader)
-	get[0] = FeatureLevel
+	get[0] = 1                                          // the level
 	f.Add(append(get, 0, 1, 3, 'D', 'E', 'L'))          // fewer arguments than the command needs
 	f.Add(append(get, 99, 2, 3, 'D', 'E', 'L', 1, 'k')) // no such database
 	e := openTest(f, vfs.NewMem())

@@ -65,7 +65,7 @@ func TestEntryMarksImporterCommands(t *testing.T) {
 	}
 	mixed.Reset(1 << 10)
 	mixed.AddWrite(set, 0, byteArgs("SET", "a", "1"))
-	if level := mixed.Seal(Header{})[0]; level != FeatureLevel {
+	if level := mixed.Seal(Header{})[0]; level != levelFollows {
 		t.Errorf("the reused batch has level %#x", level)
 	}
 }

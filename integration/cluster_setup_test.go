@@ -108,14 +108,7 @@ func TestClusterJoinBeforeTheFinalization(t *testing.T) {
 	second := newSetupServer(t)
 	second.Start()
 	join := []string{"cluster", "join", first.Dir + ".token"}
-	for _, password := range []string{"", "wrong"} {
-		out, err := runSetup(t, second, password, join...)
-		if err == nil || second.HasExited() {
-			t.Fatalf("with the password %q: got %v, want a refusal without a restart:\n%s", password, err, out)
-		}
-		wantContains(t, out, "REDISCLI_AUTH", "larder cluster finalize")
-	}
-	if out, err := runSetup(t, second, "password", join...); err != nil {
+	if out, err := runSetup(t, second, "", join...); err != nil {
 		t.Fatalf("%v:\n%s", err, out)
 	}
 	c := connect(t, second)

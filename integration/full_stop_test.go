@@ -113,13 +113,21 @@ func testFullStop(t *testing.T, version string, members []*nodes.Server) {
 	wantSameListing(t, "on the third node", want, formatListing(t, late))
 }
 
-// startUnfinalizedCluster returns three nodes of the last release that still have the feature level of an earlier one, and its binary.
-func startUnfinalizedCluster(t *testing.T, version string, level int) (members []*nodes.Server, last string) {
+// releaseBeforeLast is the release whose feature level an unfinalized cluster of the last release has.
+const releaseBeforeLast = "0.13.0"
+
+// startUnfinalizedCluster returns nodes of the last release that still have the feature level of the one before, and its binary.
+func startUnfinalizedCluster(t *testing.T, count int) (members []*nodes.Server, last string) {
 	t.Helper()
-	members, last = startReleasedCluster(t, releasesWithBackups[version], "--election-timeout", "2000"), nodes.BuildRelease(t, nodes.LastRelease)
-	awaitWrite(t, members[0], "written", "by "+version)
-	restartInTurn(t, last, members)
-	awaitLevel(t, level, members...)
+	earlier, last := nodes.BuildRelease(t, releasesWithBackups[releaseBeforeLast]), nodes.BuildRelease(t, nodes.LastRelease)
+	members = formCluster(t, newMembers(t, earlier, count, "--election-timeout", "2000"))
+	awaitWrite(t, members[0], "written", "by "+releaseBeforeLast)
+	for _, m := range members {
+		m.Terminate()
+		startWithProgram(t, last, m)
+		awaitSettled(t, m, count)
+	}
+	awaitLevel(t, metadata.MinLevel-1, members...)
 	return members, last
 }
 
@@ -145,7 +153,7 @@ func healthCheck(port int, name string) (status int, text string) {
 // The first upgraded node waits, and the others keep serving. The remedy that it names works.
 func TestRollingUpgradeNeedsAFinalizedCluster(t *testing.T) {
 	long.Test(t, "builds earlier releases")
-	members, last := startUnfinalizedCluster(t, "0.12.0", 12)
+	members, last := startUnfinalizedCluster(t, 3)
 	m := members[2]
 	metricsPort := addMetricsPort(t, m)
 	m.Terminate()
@@ -178,7 +186,7 @@ func TestRollingUpgradeNeedsAFinalizedCluster(t *testing.T) {
 // After a full stop, the last release may still join, and all nodes can return to it.
 func TestRollbackAfterFullStop(t *testing.T) {
 	long.Test(t, "builds earlier releases")
-	members, last := startUnfinalizedCluster(t, "0.8.0", 8)
+	members, last := startUnfinalizedCluster(t, 3)
 	for _, m := range members {
 		m.Kill()
 	}
@@ -199,7 +207,7 @@ func TestRollbackAfterFullStop(t *testing.T) {
 	awaitLevel(t, metadata.MinLevel, members...)
 	restartInTurn(t, last, members[:2])
 	awaitSameDigests(t, members)
-	if got := replyText(t, members[2], "MGET", "written", "upgraded"); !strings.Contains(got, "by 0.8.0") || !strings.Contains(got, "yes") {
+	if got := replyText(t, members[2], "MGET", "written", "upgraded"); !strings.Contains(got, "by "+releaseBeforeLast) || !strings.Contains(got, "yes") {
 		t.Errorf("MGET returns %q after the rollback, want both values", got)
 	}
 }
@@ -207,7 +215,8 @@ func TestRollbackAfterFullStop(t *testing.T) {
 // A new node learns the level of its cluster only by joining.
 func TestRollingUpgradeDoesNotStartWithANewNode(t *testing.T) {
 	long.Test(t, "builds an earlier release")
-	first := formCluster(t, newMembers(t, nodes.BuildRelease(t, releasesWithBackups["0.12.0"]), 1))[0]
+	members, _ := startUnfinalizedCluster(t, 1)
+	first := members[0]
 	added := newMember(t, first)
 	added.Launch()
 	added.AwaitOutput(t, awaitsUpgrade)

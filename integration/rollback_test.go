@@ -115,7 +115,7 @@ func testRollback(t *testing.T, count int) {
 	mustRunLarder(t, "backup", "now", "--addr", first.Addr())
 	behind := newMember(t, first)
 	behind.Program = released
-	wantContains(t, behind.WantRefusal(), "it supports versions 2 to 2, and this node 1 to 1")
+	wantContains(t, behind.WantRefusal(), "it supports versions 3 to 3, and this node 1 to 2")
 	eventually(t, "the finalization is logged", func() bool { return strings.Contains(first.Output(), "the upgrade is finalized") })
 	for _, stop := range []func(){func() { first.Kill() }, first.Terminate} {
 		stop()

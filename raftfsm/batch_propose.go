@@ -87,7 +87,7 @@ func (g *Group) register(p *Proposal, f engine.Footprint, h engine.Header, now t
 	if g.State() != raft.Leader {
 		return 0, ErrNotLeader
 	}
-	if err := g.bindToTerm(p, h.Level); err != nil {
+	if err := g.bindToTerm(p); err != nil {
 		return 0, err
 	}
 	return g.inFlight.add(p, f, g.runningTime(now))

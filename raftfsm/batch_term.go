@@ -102,9 +102,9 @@ func (g *Group) AcceptsLedger(id, term uint64) bool {
 	return term == g.Term() && !g.inFlight.endedLedgers.has(id)
 }
 
-// bindToTerm checks a proposal's term, withdraws its stale calls, and records the end of a ledger that it logs. level is that
-// of its entry. The caller holds proposeMu, so no call of a ledger follows its end in the log.
-func (g *Group) bindToTerm(p *Proposal, level uint8) error {
+// bindToTerm checks a proposal's term, withdraws its stale calls, and records the end of a ledger that it logs.
+// The caller holds proposeMu, so no call of a ledger follows its end in the log.
+func (g *Group) bindToTerm(p *Proposal) error {
 	x := p.Batch.Extension()
 	if p.Term == 0 && x.IsEmpty() {
 		return nil
@@ -118,7 +118,7 @@ func (g *Group) bindToTerm(p *Proposal, level uint8) error {
 	}
 	p.Term = term
 	p.Batch.Withdraw(func(t *calltag.Tag) bool {
-		return t.Ledger != 0 && (t.Term != term || level < calltag.Level || ended.has(t.Ledger))
+		return t.Ledger != 0 && (t.Term != term || ended.has(t.Ledger))
 	})
 	return nil
 }

@@ -121,7 +121,7 @@ func (r *repairAttempt) readReply(s *repairSource) (offerReply, error) {
 		v, err := readOfferReply(s)
 		switch {
 		case err == io.EOF:
-			return v, errors.New("it has closed the connection; releases before 0.5.0 cannot be the source of a repair")
+			return v, errors.New("it has closed the connection")
 		case err == nil && v.kind == replyDamaged:
 			return v, fmt.Errorf("%w: %s", errSourceDamaged, v.reason)
 		case err == nil && v.kind == replyFailed:

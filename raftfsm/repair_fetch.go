@@ -245,7 +245,7 @@ func (g *Group) installCheckpoint(ctx context.Context, old *instance, h store.Me
 		return errors.Join(errors.New("the log was truncated during the transfer"), err)
 	}
 	if len(h.Configuration) == 0 {
-		return errors.New("the source has sent no configuration; a fork of release 0.5.0 has none")
+		return errors.New("the source has sent no configuration")
 	}
 	if old.fsm.applyFailed && !g.damage.isHalted() {
 		return errors.New("this replica has stopped applying entries")

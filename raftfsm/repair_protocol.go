@@ -15,7 +15,7 @@ import (
 //
 //	opPin     An intact source pins its last checkpoint, after taking one if that is below index.
 //	opFork    Any source does the same, but with a fork of its store, which can advance to later entries.
-//	          The reply to both is replyHave with the checkpoint's index and term. Its reason is knowsPatches.
+//	          The reply to both is replyHave with the checkpoint's index and term.
 //	opRead    The source sends the records above the key in the argument, as of the entry with this index and term: any
 //	          number of replyWait, replySend, a part of a snapshot, and then replyHave if the part reaches the end or
 //	          else replyDamaged.
@@ -23,8 +23,6 @@ import (
 //	opHeader  Like opRead, but without records.
 //	opDiffer  Like opRead, but the records are the answer to the query of a store.PatchBatch.
 //	opMatch   The reply to the summary of a store.PatchBatch is replyHave if it matches, and otherwise replySend.
-//
-// A request is at least as long as an offer, so that a release without repair rejects it without waiting for more.
 
 const (
 	repairVersion     = 2
@@ -41,9 +39,6 @@ const (
 	opDiffer
 	opMatch
 )
-
-// knowsPatches is sent because 0.13.0 asks no other source for a patch.
-const knowsPatches = "patches"
 
 // Further kinds of offerReply.
 const (

@@ -86,7 +86,7 @@ func (s *repairSession) open(ctx context.Context, q repairRequest) offerReply {
 		return failedReply(err)
 	}
 	h := s.pinned.Header()
-	return offerReply{kind: replyHave, index: h.Index, term: h.Term, reason: knowsPatches}
+	return offerReply{kind: replyHave, index: h.Index, term: h.Term}
 }
 
 // tryCheckpoint starts a checkpoint, and waits until it has ended or the timeout has passed.

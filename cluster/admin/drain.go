@@ -71,15 +71,8 @@ func (a server) drainNodes(ctx context.Context, in *body[DrainRequest]) (*body[D
 	if !in.Body.KeepShards {
 		op.Merge = plan.SurplusShards(*d, op.Nodes, a.collectSizes(ctx, d, plan.SizesRequest{}))
 	}
-	changes := []metadata.Op{op}
-	if d.Level() < metadata.DatabaseBalanceLevel { // the meta group's leader may not know the Op
-		changes = nil
-		for _, id := range op.Nodes {
-			changes = append(changes, &metadata.Drain{Node: id})
-		}
-	}
-	for i := 0; i < len(changes) && !in.Body.DryRun; i++ {
-		if _, err := a.apply(ctx, changes[i]); err != nil {
+	if !in.Body.DryRun {
+		if _, err := a.apply(ctx, op); err != nil {
 			return nil, err
 		}
 	}

@@ -9,9 +9,6 @@ import (
 // Until the target's log is archived up to the handover, a recovery of the target from its backup would lack the slots. The source
 // therefore keeps its copy for that long, from which the next attempt can send them again.
 
-// archiveLevel is the feature level from which all nodes serve archiveRoute.
-const archiveLevel = 14
-
 // ArchiveProgress has the indexes up to which a shard's leader has applied and archived its log. Both are 0 if it archives nothing.
 type ArchiveProgress struct {
 	Applied  uint64 `json:"applied"`
@@ -25,7 +22,7 @@ type archiveRequest struct {
 // ArchiveOnLeader calls Options.Archive on the node that leads a shard according to v.
 func (c *Client) ArchiveOnLeader(ctx context.Context, v *metadata.View, shard uint32) (p ArchiveProgress, err error) {
 	s := v.Shard(shard)
-	if s == nil || v.Level < archiveLevel {
+	if s == nil {
 		return p, nil
 	}
 	leader := v.Metadata.Node(s.Leader)

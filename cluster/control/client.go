@@ -192,6 +192,7 @@ type Pong struct {
 	// Upgrade is the node's position on the finalization.
 	Upgrade status.UpgradeWindow `json:"upgrade,omitzero"`
 	// HasDefaultUser is true if the metadata defines the default user, so that a new node gets its password.
+	// Only larder cluster join of 0.14.0 reads it.
 	HasDefaultUser bool `json:"has_default_user,omitempty"`
 }
 

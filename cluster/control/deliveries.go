@@ -8,7 +8,6 @@ type DeliveryQuery struct {
 	Tickets []uint64 `json:"tickets"`          // keyspace.Ticket.Number
 	Forget  []uint64 `json:"forget,omitempty"` // delivered tickets that the shard no longer has
 	// Since asks for DeliveryReport.Changes, unless it is 0. It is the Next of the previous ones, or else any other value.
-	// It needs feature level 11.
 	Since uint64 `json:"since,omitempty"`
 }
 

@@ -78,7 +78,7 @@ type Cluster struct {
 	// in place. It is never modified in place.
 	PinnedSlots []Range `json:"pinned_slots,omitempty"`
 	// Together has the groups of databases that automatic balancing does not separate (together.go). Merging lists the shards that
-	// are being merged into others (merge.go). Both are empty below DatabaseBalanceLevel, and never modified in place.
+	// are being merged into others (merge.go). Both are never modified in place.
 	Together []DatabaseSet `json:"together,omitempty"`
 	Merging  []uint32      `json:"merging,omitempty"`
 	// Databases has the databases with a limit or a policy, sorted by number. It is never modified in place.
@@ -99,12 +99,12 @@ type Cluster struct {
 	FinalizedOn string `json:"finalized_on,omitempty"`
 	// TokenLead is by how many milliseconds the fencing tokens of a shard that is being recovered must be ahead of the date.
 	TokenLead int64 `json:"token_lead,omitempty"`
-	// Origin is nil unless the cluster was restored or recovered at originLevel or later. It is never modified in place.
+	// Origin is nil unless the cluster was restored or recovered by 0.14.0 or later. It is never modified in place.
 	Origin *Origin `json:"origin,omitempty"`
-	// Definitions is sorted by database. It is empty below DefinitionsLevel, and never modified in place.
+	// Definitions is sorted by database. It is never modified in place.
 	Definitions []Definitions `json:"definitions,omitempty"`
 	// Settings has the values of the directives that all nodes share, with "" for a directive's default. Each node keeps its own
-	// value of an absent directive. It is empty below SettingsLevel, and never modified in place.
+	// value of an absent directive. It is never modified in place.
 	Settings map[string]string `json:"settings,omitempty"`
 	// FileHistory is empty below FileHistoryLevel.
 	FileHistory FileHistory `json:"file_history,omitempty"`

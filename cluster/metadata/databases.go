@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -24,9 +23,6 @@ type DatabaseConfig struct {
 
 // isDefault reports whether c has no effect. The metadata omits such entries.
 func (c DatabaseConfig) isDefault() bool { return c == DatabaseConfig{DB: c.DB} }
-
-// RedeliversByDefault reports whether the cluster's feature level has DatabaseConfig.NoRedelivery.
-func (d *Cluster) RedeliversByDefault() bool { return d.Level() >= command.RedeliveryByDefaultLevel }
 
 // maxPolicyLength limits DatabaseConfig.Policy. The server interprets the name.
 const maxPolicyLength = 32
@@ -66,16 +62,6 @@ func (d *Cluster) validateDatabases(f *Problems) {
 func (d Cluster) WithDatabases(list []DatabaseConfig) (Cluster, error) {
 	if slices.Equal(d.Databases, list) {
 		return d, nil
-	}
-	if slices.ContainsFunc(list, func(c DatabaseConfig) bool { return c.NoRedelivery }) {
-		if err := d.RequireLevel(command.RedeliveryByDefaultLevel, "REDELIVER no"); err != nil {
-			return d, err
-		}
-	}
-	if slices.ContainsFunc(list, func(c DatabaseConfig) bool { return c.NoBackup }) {
-		if err := d.RequireNoBackupLevel(); err != nil {
-			return d, err
-		}
 	}
 	next := d
 	next.Databases = append([]DatabaseConfig(nil), list...)

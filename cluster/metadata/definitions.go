@@ -8,9 +8,6 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// DefinitionsLevel is the feature level from which the metadata has Definitions.
-const DefinitionsLevel = 14
-
 // MaxIndexCopyBytes limits the copy of the indexes, because each node decodes the metadata after each change. Feeds have low limits
 // of their own.
 const MaxIndexCopyBytes = 512 << 10
@@ -85,9 +82,6 @@ type CopyDefinitions struct {
 
 // Apply implements Op.
 func (o CopyDefinitions) Apply(d Cluster) (Cluster, error) {
-	if err := d.RequireLevel(DefinitionsLevel, "a copy of indexes and feeds"); err != nil {
-		return d, err
-	}
 	db, s := o.Definitions.DB, d.Shard(o.Shard)
 	if db < 0 || db >= keyspace.Databases || s == nil || s.Fence != o.Fence || !d.CopiesDefinitions(s, db) {
 		return d, Refuse("shard %d does not serve the first slot of database %d", o.Shard, db)

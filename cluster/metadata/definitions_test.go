@@ -10,7 +10,6 @@ import (
 
 func TestCopyDefinitions(t *testing.T) {
 	d := oneNodeCluster(t, 2, 1)
-	d.Nodes[0].FeatureLevel = DefinitionsLevel
 	d.Shards[0].Born, d.Shards[1].Born = true, true
 	indexes := []keyspace.IndexDefinition{{Name: "\xff", Spec: "\x00\xfe"}}
 	feeds := []keyspace.FeedDefinition{{DB: 0, Name: "a"}, {DB: 3, Name: "b"}}
@@ -31,11 +30,10 @@ func TestCopyDefinitions(t *testing.T) {
 		t.Errorf("got %+v after a drop, and %+v before it", dropped.Definitions, d.Definitions)
 	}
 	for name, change := range map[string]func(*Cluster, *CopyDefinitions){
-		"before the finalization": func(d *Cluster, _ *CopyDefinitions) { d.Nodes[0].FeatureLevel-- },
-		"during a recovery":       func(d *Cluster, _ *CopyDefinitions) { d.Shards[0].Recovery = &Recovery{} },
-		"from a replaced group":   func(d *Cluster, _ *CopyDefinitions) { d.Shards[0].Fence++ },
-		"from another shard":      func(_ *Cluster, o *CopyDefinitions) { o.Shard = 2 },
-		"of no database":          func(_ *Cluster, o *CopyDefinitions) { o.Definitions.DB = -1 },
+		"during a recovery":     func(d *Cluster, _ *CopyDefinitions) { d.Shards[0].Recovery = &Recovery{} },
+		"from a replaced group": func(d *Cluster, _ *CopyDefinitions) { d.Shards[0].Fence++ },
+		"from another shard":    func(_ *Cluster, o *CopyDefinitions) { o.Shard = 2 },
+		"of no database":        func(_ *Cluster, o *CopyDefinitions) { o.Definitions.DB = -1 },
 	} {
 		d, op := d.Clone(), op
 		change(&d, &op)

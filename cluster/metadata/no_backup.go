@@ -11,11 +11,6 @@ import "github.com/larder-db/larder/engine/keyspace"
 //   - The meta group's leader moves the databases that are on the wrong kind of shard. A move back writes all their keys to the
 //     log of the target, which is archived in full.
 
-// RequireNoBackupLevel returns a refusal unless the cluster's feature level has DatabaseConfig.NoBackup.
-func (d *Cluster) RequireNoBackupLevel() error {
-	return d.RequireLevel(keyspace.NoBackupLevel, "BACKUP no")
-}
-
 // NoBackupDatabases returns the databases that have the setting NoBackup.
 func (d *Cluster) NoBackupDatabases() (databases DatabaseSet) {
 	for _, c := range d.Databases {

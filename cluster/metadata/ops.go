@@ -86,7 +86,6 @@ var ops = map[string]func() Op{
 	"change-users":           func() Op { return &ChangeUsers{} },
 	"record-file-edits":      func() Op { return &RecordFileEdits{} },
 	"change-settings":        func() Op { return &ChangeSettings{} },
-	"seed-users":             func() Op { return &SeedUsers{} },
 	"configure-database":     func() Op { return &ConfigureDatabase{} },
 	"offer-directives":       func() Op { return &OfferDirectives{} },
 	"adopt-databases":        func() Op { return &AdoptDatabases{} },

@@ -12,7 +12,7 @@ import (
 type AutoBalance struct {
 	// On lets runs start without an operator.
 	On bool `json:"on,omitempty"`
-	// Databases lets all runs move whole databases to new shards, and DatabasesOnce the run in progress. Both need DatabaseBalanceLevel.
+	// Databases lets all runs move whole databases to new shards, and DatabasesOnce the run in progress.
 	Databases     bool `json:"databases,omitempty"`
 	DatabasesOnce bool `json:"databases_once,omitempty"`
 	// Goals has the reasons for the run in progress, and is 0 if there is none. Stage is the first stage that it has not passed.
@@ -176,9 +176,6 @@ type SetAutoBalance struct {
 
 // Apply implements Op.
 func (o SetAutoBalance) Apply(d Cluster) (Cluster, error) {
-	if err := d.RequireLevel(DatabaseBalanceLevel, "auto-balance --databases"); err != nil && o.Databases {
-		return d, err
-	}
 	switch {
 	case o.Mode != BalanceOn && o.Mode != BalanceOff && o.Mode != BalanceOnce:
 		return d, Refuse("invalid mode %.20q: must be on, off or once", o.Mode)

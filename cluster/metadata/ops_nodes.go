@@ -232,9 +232,6 @@ func (o DrainNodes) Apply(d Cluster) (Cluster, error) {
 		}
 	}
 	if len(o.Merge) > 0 {
-		if err := d.RequireLevel(DatabaseBalanceLevel, "merging shards"); err != nil {
-			return d, err
-		}
 		next.Merging, retiring = slices.Compact(slices.Sorted(slices.Values(slices.Concat(d.Merging, o.Merge)))), nil
 	}
 	if next.IsBalancing() { // the merges replace the retirements that Drain has chosen

@@ -1,8 +1,5 @@
 package metadata
 
-// originLevel is the feature level from which the metadata has an Origin.
-const originLevel = 14
-
 // Origin describes where a restored or recovered cluster has left the history of its predecessor. Until the cluster has a backup of its
 // own, a shard is recovered from the predecessor's.
 type Origin struct {
@@ -11,10 +8,10 @@ type Origin struct {
 	Shards map[uint32]Position `json:"shards,omitempty"`
 }
 
-// WithOrigin returns d with an origin, if its feature level allows that.
+// WithOrigin returns d with an origin, or with none if o names no cluster.
 func (d Cluster) WithOrigin(o Origin) Cluster {
 	d.Origin = nil
-	if d.Level() >= originLevel && o.Cluster != "" {
+	if o.Cluster != "" {
 		d.Origin = &o
 	}
 	return d

@@ -2,9 +2,6 @@ package metadata
 
 import "maps"
 
-// SettingsLevel is the feature level from which the metadata has the values of shared directives and the hash of requirepass.
-const SettingsLevel = 14
-
 // Limits on Cluster.Settings.
 const (
 	maxSettings     = 64
@@ -21,9 +18,6 @@ type ChangeSettings struct {
 
 // Apply implements Op.
 func (o ChangeSettings) Apply(d Cluster) (Cluster, error) {
-	if err := d.RequireLevel(SettingsLevel, "a directive for all nodes"); err != nil {
-		return d, err
-	}
 	next := map[string]string{}
 	maps.Copy(next, d.Settings)
 	for name, value := range o.Values {

@@ -8,8 +8,8 @@ import (
 // Automatic balancing never separates the databases of a group in Cluster.Together. A group arises when an operator moves several
 // databases at once, or a request uses several. It is split only when an operator's change separates them.
 
-// DatabaseBalanceLevel is the feature level of Cluster.Together and Cluster.Merging, and of the consent in AutoBalance.
-const DatabaseBalanceLevel = 14
+// togetherLevel is the feature level from which moves are recorded in Cluster.Together.
+const togetherLevel = 14
 
 // CombinedDatabases records the databases that requests have used together on a node. The zero value is ready, and safe for
 // concurrent use.
@@ -79,15 +79,13 @@ func (d *Cluster) SplitByPlacement(groups []DatabaseSet) (parts []DatabaseSet) {
 	return sortGroups(parts)
 }
 
-// KeepTogether returns d with some databases in one group, if its feature level allows that.
+// KeepTogether returns d with some databases in one group.
 func (d Cluster) KeepTogether(databases DatabaseSet) Cluster {
-	if d.Level() >= DatabaseBalanceLevel {
-		d.Together = joinGroups(d.Together, databases)
-	}
+	d.Together = joinGroups(d.Together, databases)
 	return d
 }
 
-// keepEarlierMoves groups the databases that share a shard after moves below DatabaseBalanceLevel, which left no record of whether
+// keepEarlierMoves groups the databases that share a shard after moves below togetherLevel, which left no record of whether
 // they were moved together. The slot map with the most databases is that of the ones that have stayed.
 func (d Cluster) keepEarlierMoves() Cluster {
 	placements := d.AllPlacements()

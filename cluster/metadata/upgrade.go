@@ -29,33 +29,26 @@ var releaseLevels = []struct {
 // SupportedLevel returns the highest feature level of the node's release, which exceeds FeatureLevel until an upgrade is
 // finalized. Until then it is only a hint, because the node may have returned to the previous release.
 func (n Node) SupportedLevel() int {
-	level, _ := levelOfRelease(n.Release)
-	return max(n.FeatureLevel, level)
+	return max(n.FeatureLevel, levelOfRelease(n.Release))
 }
 
-// IsTooOld reports whether the node last ran a release before the previous one. It cannot return with that.
-func (n Node) IsTooOld() bool {
-	level, ok := levelOfRelease(n.Release)
-	return ok && level < MinLevel
-}
-
-// levelOfRelease returns the level of a version in releaseLevels, or 0 for an earlier one. ok is false if it is malformed.
-func levelOfRelease(version string) (level int, ok bool) {
+// levelOfRelease returns the level of a version in releaseLevels, or 0 for an earlier or a malformed one.
+func levelOfRelease(version string) int {
 	var release [3]int
 	for i := range release {
 		var part string
 		var err error
 		part, version, _ = strings.Cut(version, ".")
 		if release[i], err = strconv.Atoi(part); err != nil {
-			return 0, false
+			return 0
 		}
 	}
 	for _, r := range releaseLevels {
 		if slices.Compare(release[:], r.release[:]) >= 0 {
-			return r.level, true
+			return r.level
 		}
 	}
-	return 0, true
+	return 0
 }
 
 // Level returns the cluster's feature level, or 0 if all nodes are gone.
@@ -97,9 +90,6 @@ func (o Finalize) Apply(d Cluster) (Cluster, error) {
 		}
 	}
 	next.FinalizedOn = cmp.Or(d.FinalizedOn, o.Architecture)
-	if d.Level() < DatabaseBalanceLevel {
-		next = next.keepEarlierMoves()
-	}
 	return next, nil
 }
 
@@ -110,6 +100,9 @@ func (d Cluster) RaisedToMinLevel(origin string) Cluster {
 		return d
 	}
 	d = d.Clone()
+	if d.Level() < togetherLevel {
+		d = d.keepEarlierMoves()
+	}
 	for i := range d.Nodes {
 		d.Nodes[i].FeatureLevel = max(d.Nodes[i].FeatureLevel, MinLevel)
 	}

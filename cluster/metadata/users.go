@@ -17,7 +17,7 @@ type Users struct {
 	Version uint64 `json:"version"`
 	// List is sorted by name.
 	List []User `json:"list"`
-	// FromFiles is set if SeedUsers has taken the users from configuration files.
+	// FromFiles is set if a release before 0.14.0 has taken the users from configuration files.
 	FromFiles bool `json:"from_files,omitempty"`
 	// Followed holds the sorted names of the users that a standby has copied from its source, with U+FFFD for each byte that
 	// is not UTF-8.
@@ -120,30 +120,6 @@ func (o ChangeUsers) Apply(d Cluster) (Cluster, error) {
 		drop(nameOf(line))
 	}
 	return d.replaceUsers(next, o.Set)
-}
-
-// SeedUsers sets the users from the configuration files of a starting node of 0.13.0. It takes effect only if the cluster has no users
-// yet, or consists of this node alone, which then obeys its files as redis-server does.
-type SeedUsers struct {
-	Node  NodeID   `json:"node"`
-	Users [][]byte `json:"users"`
-	// Files is true if the node has files that define users. Otherwise the Op changes nothing, unless the current users
-	// came from files.
-	Files bool `json:"files"`
-}
-
-// Apply implements Op.
-func (o SeedUsers) Apply(d Cluster) (Cluster, error) {
-	alone := len(d.Nodes) == 1 && d.Nodes[0].ID == o.Node
-	if d.Users != nil && !alone || !o.Files && (d.Users == nil || !d.Users.FromFiles) {
-		return d, nil
-	}
-	next := Users{Version: 1, FromFiles: o.Files}
-	if d.Users != nil {
-		next.Version, next.Followed = d.Users.Version+1, d.Users.Followed
-		next.List = slices.DeleteFunc(slices.Clone(d.Users.List), func(u User) bool { return !next.isFollowed(userName(u.Line)) })
-	}
-	return d.replaceUsers(next, slices.DeleteFunc(slices.Clone(o.Users), func(line []byte) bool { return next.isFollowed(userName(line)) }))
 }
 
 // replaceUsers returns d with its users replaced by next plus the lines in more. Existing users keep their Born. If the

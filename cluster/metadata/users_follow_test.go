@@ -25,8 +25,6 @@ func TestStandbyMergesSourceUsersWithItsOwn(t *testing.T) {
 		{FollowUsers{lines("a on,b on")}, "[a on b on]"},
 		{ChangeUsers{Version: 1, Set: lines("c own,d own")}, "[a on b on c own d own]"},
 		{FollowUsers{lines("b off,c on")}, "[b off c on d own]"},
-		{SeedUsers{Node: d.Nodes[0].ID, Users: lines("b file,e file"), Files: true}, "[b off c on e file]"},
-		{SeedUsers{Node: d.Nodes[0].ID}, "[b off c on]"},
 	} {
 		if d = mustApply(t, d, step.op); fmt.Sprintf("%s", d.Users.Lines()) != step.want {
 			t.Fatalf("after %T: %s, want %s", step.op, d.Users.Lines(), step.want)

@@ -67,7 +67,7 @@ type Health struct {
 
 	Starved bool        `json:"starved,omitempty" doc:"The process has recently been waiting for a CPU for a fifth of its time"`
 	Paused  int64       `json:"paused_usec,omitempty" doc:"Time since its start in which the process did not run"`
-	Links   *LinkReport `json:"links,omitempty" doc:"Absent if the node runs 0.7.0 or earlier"`
+	Links   *LinkReport `json:"links,omitempty" doc:"The links to the other nodes"`
 
 	Applied *ApplyProgress `json:"applied,omitempty" doc:"Present if the report is for one shard of which the node has a replica"`
 }

@@ -14,7 +14,7 @@ func SurplusShards(d metadata.Cluster, leaving []metadata.NodeID, sizes *SizeTab
 	if d.Reshard != nil && d.Reshard.Automatic {
 		d.Reshard, d.Migrations = nil, nil // a drain cancels it
 	}
-	if d.Level() < metadata.DatabaseBalanceLevel || d.CheckMayReshard() != nil || MissingReport(&d, sizes) != "" {
+	if d.CheckMayReshard() != nil || MissingReport(&d, sizes) != "" {
 		return nil
 	}
 	before := len(d.LeaderNodes())

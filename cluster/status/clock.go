@@ -16,7 +16,6 @@ type ClockStatus struct {
 type ShardClock struct {
 	Shard  uint32 `json:"shard"`
 	Offset int64  `json:"offset_ms" doc:"By how much the shard's clock is ahead; negative if it is behind"`
-	Keys   int64  `json:"keys,omitempty" doc:"Reported only by 0.8.0: keys that its reset visits"`
 	Error  string `json:"error,omitempty" doc:"Why the clock could not be reset"`
 }
 

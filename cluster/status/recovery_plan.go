@@ -262,11 +262,7 @@ func (p *RecoveryPlanner) planShard(shard uint32) PlannedRecovery {
 	case one.Source != metadata.FromSurvivor && best.isAfter(one.State):
 		note("node %s has a more recent replica, which is set aside", p.Report.NameOf(survivor))
 	}
-	switch {
-	case one.Source != metadata.FromNothing:
-	case p.Metadata.Level() < metadata.DefinitionsLevel && (len(p.Metadata.Placements) > 0 || !p.Report.hasLiveReplica(one.Node)):
-		note("the upgrade is not finalized, so search indexes and feeds that no other shard has must be created again")
-	case p.Metadata.DefinitionsOf(keyspace.IndexedDB).TooLarge:
+	if one.Source == metadata.FromNothing && p.Metadata.DefinitionsOf(keyspace.IndexedDB).TooLarge {
 		note("the definitions of the search indexes exceed %d KB, so those that no other shard has must be created again", metadata.MaxIndexCopyBytes>>10)
 	}
 	if one.Source == metadata.FromBackup && !archiveHasKeys {

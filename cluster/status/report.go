@@ -44,21 +44,21 @@ type Report struct {
 type NodeReport struct {
 	metadata.Node
 	Answers  bool `json:"answers" doc:"The node answered this status request"`
-	OneShard bool `json:"one_shard,omitempty" doc:"The node has cluster-enabled no, and before 0.8.0 serves clients only while there is one shard"`
+	OneShard bool `json:"one_shard,omitempty" doc:"The node has cluster-enabled no"`
 	Replicas int  `json:"replicas" doc:"Number of shards that the node should hold"`
 	Leads    int  `json:"leads" doc:"Number of shards that the node leads"`
 
 	Machine string `json:"machine,omitempty" doc:"Equal for nodes that run on the same machine; absent if unknown"`
 
-	Space *NodeSpace `json:"space,omitempty" doc:"Absent if the node does not answer, or runs 0.7.0 or earlier"`
+	Space *NodeSpace `json:"space,omitempty" doc:"Absent if the node does not answer"`
 
 	Share *NodeShare `json:"share,omitempty" doc:"Absent if space is"`
 
 	Scrub *ScrubStatus `json:"scrub,omitempty" doc:"Absent if the node does not answer, or its release cannot scrub"`
 
-	Clock *ClockStatus `json:"clock,omitempty" doc:"Absent if the node does not answer, or runs 0.7.0 or earlier"`
+	Clock *ClockStatus `json:"clock,omitempty" doc:"Absent if the node does not answer"`
 
-	Health *plan.Health `json:"health,omitempty" doc:"Absent if the node is unreachable, or runs 0.6.0 or earlier. A node with a stalled disk may report nothing else"`
+	Health *plan.Health `json:"health,omitempty" doc:"Absent if the node is unreachable. A node with a stalled disk may report nothing else"`
 }
 
 // GroupReport is the status of a Raft group.

@@ -18,7 +18,6 @@ type clusterRecoverCmd struct {
 	AcceptLoss  bool   `name:"accept-data-loss" help:"Perform the recovery. Without this flag, only show what would be done and lost."`
 	Clone       bool   `help:"Make this node the only member of the new cluster, with its own replicas, and give up all other nodes." xor:"clone"`
 	DropMissing bool   `name:"drop-missing-shards" help:"Like --clone, and recreate shards empty if the node has no replica of them." xor:"mode"`
-	Keep        bool   `name:"keep-survivors" help:"The default." hidden:"" xor:"mode,clone"`
 	Join        string `help:"Move this survivor, with its shards, into the cluster that the recovery of another one has created." placeholder:"TICKET" xor:"mode,clone"`
 	ScriptSteps int64  `name:"script-max-steps" help:"Stop a script at the end of the log that has written and does not end, as the directive does." placeholder:"STEPS"`
 }

@@ -89,7 +89,7 @@ func hasRestarted(s *status.ScrubStatus) bool {
 // skippedError returns an error that lists the nodes, or nil if there are none.
 func skippedError(nodes []metadata.NodeID) (err error) {
 	for _, id := range nodes {
-		err = errors.Join(err, fmt.Errorf("node %s is not scrubbed: it is down, has restarted, or runs a release before 0.5.0", shortID(id)))
+		err = errors.Join(err, fmt.Errorf("node %s is not scrubbed: it is down, or has restarted", shortID(id)))
 	}
 	return err
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -221,16 +220,4 @@ func TestChangedRulesAndOldPositionsKeepOtherKeys(t *testing.T) {
 	s.follow().awaitPurge("new_rules")
 	s.expect(false, "profile:1")
 	s.expect(true, "user:1", "orders-of:1")
-}
-
-// The last release can purge only whole prefixes.
-func TestPurgeWaitsForAnUpgradeOfLarder(t *testing.T) {
-	long.Test(t, "runs the last release")
-	t.Parallel()
-	s := newSetup(t, nil)
-	s.larder = nodes.Start(t, nodes.Options{Binary: larderBinary, Count: 1, OldNodes: 1})
-	s.connectCache(s.larder.Nodes[0])
-	s.set("user:1:cart")
-	s.launch().awaitLog("upgrade all nodes")
-	s.expect(true, "user:1:cart")
 }

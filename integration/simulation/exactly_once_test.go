@@ -304,16 +304,13 @@ func TestCallsRunExactlyOnce(t *testing.T) {
 	}
 }
 
-// A node that is cut off closes the connection of a worker whose write has an unknown outcome. Other clients get an error, whatever
-// the directive unknown-outcome says.
+// A node that is cut off closes the connection of a worker whose write has an unknown outcome. Other clients get an error.
 func TestUnknownOutcome(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 1, "--replace-after", "0")
 		r.start()
 		leader := r.leader()
 		follower := r.withoutNode(leader)[0]
-		_, err := leader.Command("CONFIG", "SET", "unknown-outcome", "close")
-		check(t, err)
 		var clients sync.WaitGroup
 		cut := make(chan struct{})
 		for n, want := range map[*Node]string{leader: "[PONG INDETERMINATE PONG] <nil>", follower: "[PONG] EOF"} {

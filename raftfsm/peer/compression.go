@@ -17,17 +17,19 @@ const (
 	CompressNever
 )
 
-// compressionOffer is the part of a statement from which both ends derive the same decision. Earlier releases send none.
+// compressionOffer is the part of a statement from which both ends derive the same decision.
 type compressionOffer struct {
-	present bool
-	mode    Compression
-	zone    uint64 // a hash of the name, or 0 for none
+	mode Compression
+	zone uint64 // a hash of the name, or 0 for none
 }
 
 const compressionOfferSize = 1 + 8
 
 func (o *Options) compressionOffer() compressionOffer {
-	offer := compressionOffer{present: true, mode: o.Compression}
+	offer := compressionOffer{mode: o.Compression}
+	if offer.mode == CompressAuto && o.TLS != nil {
+		offer.mode = CompressNever
+	}
 	if o.Zone != "" {
 		sum := sha256.Sum256([]byte(o.Zone))
 		offer.zone = binary.BigEndian.Uint64(sum[:]) | 1
@@ -35,33 +37,10 @@ func (o *Options) compressionOffer() compressionOffer {
 	return offer
 }
 
-// compressionOver returns the endpoint's offer for a connection.
-func (e *Endpoint) compressionOver(c channel) compressionOffer {
-	offer := e.compression
-	if offer.mode == CompressAuto && e.opts.TLS != nil && c.isEncrypted() {
-		offer.mode = CompressNever
-	}
-	return offer
-}
-
-func (o compressionOffer) append(b []byte) []byte {
-	if !o.present {
-		return b
-	}
-	return binary.BigEndian.AppendUint64(append(b, byte(o.mode)), o.zone)
-}
-
-func decodeCompressionOffer(b []byte) compressionOffer {
-	if len(b) < compressionOfferSize {
-		return compressionOffer{}
-	}
-	return compressionOffer{present: true, mode: Compression(b[0]), zone: binary.BigEndian.Uint64(b[1:])}
-}
-
 // allows reports whether this end agrees to compress a connection to the other.
-func (o compressionOffer) allows(other compressionOffer, hasTLS bool) bool {
+func (o compressionOffer) allows(other compressionOffer) bool {
 	crossesZones := o.zone != 0 && other.zone != 0 && o.zone != other.zone
-	return o.present && (o.mode == CompressAlways || o.mode == CompressAuto && crossesZones && !hasTLS)
+	return o.mode == CompressAlways || o.mode == CompressAuto && crossesZones
 }
 
 // isCompressible reports whether the connections of a service may be compressed. Snapshots are compressed already, the messages

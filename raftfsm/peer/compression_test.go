@@ -29,7 +29,6 @@ func TestCompressionIsNegotiated(t *testing.T) {
 	type end struct {
 		mode Compression
 		zone string
-		old  bool // a release without compression
 	}
 	for _, c := range []struct {
 		a, b       end
@@ -43,7 +42,6 @@ func TestCompressionIsNegotiated(t *testing.T) {
 		{end{mode: CompressAlways}, end{mode: CompressAlways}, Raft, true},
 		{end{mode: CompressAlways}, end{}, Raft, false},
 		{end{mode: CompressAlways, zone: "a"}, end{mode: CompressNever, zone: "b"}, Raft, false},
-		{end{mode: CompressAlways}, end{mode: CompressAlways, old: true}, Raft, false},
 	} {
 		for _, ends := range [][2]end{{c.a, c.b}, {c.b, c.a}} {
 			var endpoints [2]*Endpoint
@@ -51,7 +49,6 @@ func TestCompressionIsNegotiated(t *testing.T) {
 				o := options(fmt.Sprint(i))
 				o.Compression, o.Zone = x.mode, x.zone
 				endpoints[i] = listen(t, o)
-				endpoints[i].compression.present = !x.old
 			}
 			l := endpoints[1].Serve(Service{Kind: c.kind})
 			dialed, err := dial(t, endpoints[0], endpoints[1], Service{Kind: c.kind})
@@ -92,10 +89,6 @@ func TestTLSIsCompressedOnlyOnRequest(t *testing.T) {
 		if _, compressed := c.(*Conn).writer.(*frameWriter); compressed == hasAuthority {
 			t.Errorf("with an authority: %t, compressed: %t", hasAuthority, compressed)
 		}
-	}
-	auto, always := compressionOffer{true, CompressAuto, 1}, compressionOffer{true, CompressAlways, 3}
-	if auto.allows(always, true) || !always.allows(auto, true) {
-		t.Errorf("auto allows it: %t, yes allows it: %t", auto.allows(always, true), always.allows(auto, true))
 	}
 }
 

@@ -13,9 +13,7 @@ type Conn struct {
 	raw      net.Conn // the key in Endpoint.mu.conns
 	endpoint *Endpoint
 	node     string
-	cluster  string
 	presence string
-	version  uint16
 	reader   io.Reader
 	writer   io.Writer // a *frameWriter if the connection is compressed
 	// writing is held during Write. Unlike the mutex of a tls.Conn, it lets simulated time pass while a second writer waits.
@@ -35,12 +33,6 @@ func (c *Conn) Write(b []byte) (n int, err error) {
 
 // RemoteNode returns the ID of the node at the other end.
 func (c *Conn) RemoteNode() string { return c.node }
-
-// RemoteCluster returns the remote node's cluster ID, or "" if it has not joined a cluster yet.
-func (c *Conn) RemoteCluster() string { return c.cluster }
-
-// Version returns the highest protocol version that both ends support.
-func (c *Conn) Version() uint16 { return c.version }
 
 // Unacknowledged returns the number of written bytes that have not reached the other machine yet, or 0 if it is unknown.
 func (c *Conn) Unacknowledged() (n int) {

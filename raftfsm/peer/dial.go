@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"time"
 
@@ -31,28 +32,16 @@ func (e *Endpoint) DialNode(ctx context.Context, addr, node string, s Service) (
 	return c, nil
 }
 
-// connect dials addr with each of the credentials that the peer may expect.
+// connect dials addr with each of the secrets that the peer may expect.
 func (e *Endpoint) connect(ctx context.Context, addr, node string, s Service) (*Conn, error) {
-	using := credentials{secret: e.opts.Secret, tls: true}
-	c, err := e.dial(ctx, addr, node, s, using)
-	if errors.Is(err, errNoTLS) && e.mayDialPlaintext() {
-		using.tls = false
-		c, err = e.dial(ctx, addr, node, s, using)
-	}
+	c, err := e.dial(ctx, addr, node, s, e.opts.Secret)
 	if e.opts.PreviousSecret != "" && errors.Is(err, ErrSecret) {
-		using.secret = e.opts.PreviousSecret
-		c, err = e.dial(ctx, addr, node, s, using)
+		return e.dial(ctx, addr, node, s, e.opts.PreviousSecret)
 	}
 	return c, err
 }
 
-// credentials is how one attempt to connect authenticates.
-type credentials struct {
-	secret string
-	tls    bool
-}
-
-func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service, using credentials) (*Conn, error) {
+func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service, secret string) (*Conn, error) {
 	deadline := e.opts.Clock().Add(e.opts.HandshakeTimeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		deadline = d
@@ -65,7 +54,7 @@ func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service, using
 		_ = raw.Close()
 		return nil, ErrClosed
 	}
-	c, err := e.dialHandshake(ctx, raw, deadline, node, s, using)
+	c, err := e.dialHandshake(ctx, raw, deadline, node, s, secret)
 	if err != nil {
 		e.untrackConn(raw)
 		_ = raw.Close()
@@ -81,7 +70,7 @@ func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service, using
 }
 
 // dialHandshake runs the dialer's side of the TLS and peer handshakes on raw, and checks the peer's identity.
-func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline time.Time, node string, s Service, using credentials) (*Conn, error) {
+func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline time.Time, node string, s Service, secret string) (*Conn, error) {
 	self, err := e.localStatement()
 	if err != nil {
 		return nil, err
@@ -91,25 +80,20 @@ func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline tim
 		return nil, err
 	}
 	interrupted := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
-	c, err := e.dialChannel(nonblock.Wrap(raw), using.tls)
+	c, err := e.dialChannel(nonblock.Wrap(raw))
 	if err != nil {
 		interrupted()
 		return nil, err
 	}
-	self.compression = e.compressionOver(c)
-	t := transcript{secret: using.secret, binding: c.binding, omitsNonces: c.isShort}
-	peer, err := t.dial(c.stream, e.opts.Random, self)
+	t := transcript{secret: secret, binding: c.binding}
+	peer, err := t.dial(c.stream, self)
 	if isAlert(err) {
 		err = fmt.Errorf("%w: %w", errAuthority, err)
-	}
-	if err == nil && c.isDowngraded(peer) {
-		err = errPlaintext
 	}
 	if err == nil {
 		err = verdictError(self, peer)
 	}
 	if err == nil {
-		self.minVersion = e.minVersionFor(peer.node)
 		err = checkAcceptor(self, peer)
 	}
 	if err == nil && node != "" && peer.node != node {
@@ -145,14 +129,13 @@ func checkAcceptor(self, peer statement) error {
 }
 
 func (e *Endpoint) newConn(raw net.Conn, c channel, self, peer statement, s Service) *Conn {
-	wire := c.stream
+	var wire io.ReadWriter = c.stream
 	if s.isReplication() {
 		wire = countedConn{wire, &e.traffic}
 	}
-	conn := &Conn{Conn: c.socket, raw: raw, endpoint: e, node: peer.node, cluster: peer.cluster, presence: peer.presence,
-		version: min(self.maxVersion, peer.maxVersion), reader: wire, writer: wire, writing: make(chan struct{}, 1)}
-	hasTLS := c.isEncrypted() && !c.isShort // the previous release does not adjust its offer
-	if s.isCompressible() && self.compression.allows(peer.compression, hasTLS) && peer.compression.allows(self.compression, hasTLS) {
+	conn := &Conn{Conn: c.socket, raw: raw, endpoint: e, node: peer.node, presence: peer.presence,
+		reader: wire, writer: wire, writing: make(chan struct{}, 1)}
+	if s.isCompressible() && self.compression.allows(peer.compression) && peer.compression.allows(self.compression) {
 		conn.reader, conn.writer = newFrameReader(wire), newFrameWriter(wire, &e.encoders)
 	}
 	return conn

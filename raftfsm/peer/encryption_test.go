@@ -112,24 +112,20 @@ func TestEveryServiceIsEncryptedWithinTwoRoundTrips(t *testing.T) {
 }
 
 // The secret takes the place of a certificate: a proxy with TLS sessions of its own cannot pass the handshake on.
-func TestProxyCannotDecryptOrDowngrade(t *testing.T) {
+func TestProxyCannotDecrypt(t *testing.T) {
 	a, b, s := listen(t, options("a")), listen(t, options("b")), Service{Raft, 1}
 	b.Serve(s)
 	config, err := newThrowawayConfig(rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for want, serve := range map[error]func(near, far net.Conn){
-		ErrSecret: func(near, far net.Conn) { join(tls.Server(near, config), tls.Client(far, config)) },
-	} {
-		proxy := relay(t, func(near net.Conn) {
-			if far, err := net.Dial("tcp", b.Addr().String()); err == nil {
-				defer far.Close()
-				serve(near, far)
-			}
-		})
-		if _, err := a.Dial(t.Context(), proxy, s); !errors.Is(err, want) {
-			t.Errorf("got %v, want %v", err, want)
+	proxy := relay(t, func(near net.Conn) {
+		if far, err := net.Dial("tcp", b.Addr().String()); err == nil {
+			defer far.Close()
+			join(tls.Server(near, config), tls.Client(far, config))
 		}
+	})
+	if _, err := a.Dial(t.Context(), proxy, s); !errors.Is(err, ErrSecret) {
+		t.Errorf("got %v, want %v", err, ErrSecret)
 	}
 }

@@ -288,7 +288,7 @@ func (e *Endpoint) logRefusal(addr net.Addr, err error) {
 
 // refusalReason returns the text of the sentinel error that err wraps, or "", for use as a rate-limiting key.
 func refusalReason(err error) string {
-	for _, known := range []error{ErrSecret, ErrOtherCluster, ErrVersion, ErrNotMember, errNotAdmitted, errPlaintext, errAuthority} {
+	for _, known := range []error{ErrSecret, ErrOtherCluster, ErrVersion, ErrNotMember, errNotAdmitted, errAuthority} {
 		if errors.Is(err, known) {
 			return known.Error()
 		}
@@ -306,21 +306,12 @@ func (e *Endpoint) acceptHandshake(raw net.Conn) (*Conn, Service, error) {
 	if err != nil {
 		return nil, Service{}, err
 	}
-	t := transcript{secret: e.opts.Secret, previousSecret: e.opts.PreviousSecret, binding: c.binding, omitsNonces: c.isShort}
+	t := transcript{secret: e.opts.Secret, previousSecret: e.opts.PreviousSecret, binding: c.binding}
 	self, err := e.localStatement()
 	if err != nil {
 		return nil, Service{}, err
 	}
-	self.compression = e.compressionOver(c)
-	peer, v, err := t.accept(c.stream, e.opts.Random, &self, func(peer statement) verdict {
-		if c.isDowngraded(peer) {
-			return verdictPlaintext
-		}
-		if peer.presence == "" && peer.cluster != "" { // a new node learns the reason from the refusal of its join
-			self.minVersion = self.maxVersion
-		}
-		return e.checkDialer(self, peer)
-	})
+	peer, v, err := t.accept(c.stream, self, func(peer statement) verdict { return e.checkDialer(self, peer) })
 	if err != nil {
 		return nil, Service{}, err
 	}
@@ -336,19 +327,14 @@ func (e *Endpoint) acceptHandshake(raw net.Conn) (*Conn, Service, error) {
 
 // localStatement returns this node's versions and current IDs.
 func (e *Endpoint) localStatement() (statement, error) {
-	s := statement{minVersion: e.minVersionFor(""), maxVersion: e.maxVersion, cluster: e.opts.ClusterID(), node: e.opts.NodeID(), compression: e.compression}
+	s := statement{minVersion: e.minVersion, maxVersion: e.maxVersion, cluster: e.opts.ClusterID(), node: e.opts.NodeID(), compression: e.compression}
+	if e.opts.MayRunPrevious != nil && !e.opts.MayRunPrevious() {
+		s.minVersion = s.maxVersion
+	}
 	if len(s.cluster) > maxIDLength || len(s.node) > maxIDLength {
 		return s, fmt.Errorf("the ID of this node or of its cluster is longer than %d bytes", maxIDLength)
 	}
 	return s, nil
-}
-
-// minVersionFor returns the lowest protocol version that a node may have. node is "" if it is not known yet.
-func (e *Endpoint) minVersionFor(node string) uint16 {
-	if e.opts.MayRunPrevious != nil && !e.opts.MayRunPrevious(node) {
-		return e.maxVersion
-	}
-	return e.minVersion
 }
 
 // checkDialer returns the verdict on an authenticated dialer.

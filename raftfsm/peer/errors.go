@@ -57,8 +57,6 @@ func verdictError(self, peer statement) error {
 		return fmt.Errorf("%w: %v", ErrUnknownService, self.service)
 	case verdictNotMember:
 		return fmt.Errorf("%w: its cluster is %q, this node's %q", ErrNotMember, peer.cluster, self.cluster)
-	case verdictPlaintext:
-		return errPlaintext
 	case verdictNotAdmitted:
 		return errNotAdmitted
 	default:

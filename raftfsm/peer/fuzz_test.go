@@ -17,12 +17,12 @@ type scriptedConn struct {
 
 func (t *scriptedConn) Write(b []byte) (int, error) { return t.written.Write(b) }
 
-// FuzzAccept feeds arbitrary handshakes to an acceptor, with or without a valid MAC. The acceptor must send at most a
-// nonce to an unauthenticated peer, and evaluate only authenticated statements within the size limit.
+// FuzzAccept feeds arbitrary handshakes to an acceptor, with or without a valid MAC. The acceptor must send nothing
+// to an unauthenticated peer, and evaluate only authenticated statements within the size limit.
 func FuzzAccept(f *testing.F) {
 	s := statement{minVersion: 1, maxVersion: 1, service: Service{Raft, 3}, cluster: "larder", node: "a"}
 	f.Add([]byte("GET /"), []byte(nil), false)
-	f.Add([]byte(greeting), make([]byte, nonceSize), false)
+	f.Add([]byte{0, 32}, make([]byte, 64), false)
 	f.Add([]byte(nil), s.encodeDialer(), true)
 	f.Add([]byte(nil), append(s.encodeDialer(), "what a later version adds"...), true)
 	s.node = strings.Repeat("a", maxIDLength)
@@ -33,8 +33,6 @@ func FuzzAccept(f *testing.F) {
 		input.Write(opening)
 		if proven {
 			input.Reset()
-			input.WriteString(greeting)
-			input.Write(make([]byte, nonceSize))
 			shadow := transcript{secret: "s"}
 			_ = writeStatement(&input, payload, shadow.mac(dialerRole, payload))
 		} else {
@@ -43,12 +41,12 @@ func FuzzAccept(f *testing.F) {
 		rw := &scriptedConn{Reader: &input}
 		h := transcript{secret: "s"}
 		judged := false
-		peer, v, err := h.accept(rw, bytes.NewReader(make([]byte, nonceSize)), &s, func(statement) verdict {
+		peer, v, err := h.accept(rw, s, func(statement) verdict {
 			judged = true
 			return verdictOtherCluster
 		})
 		switch {
-		case !judged && (err == nil || rw.written.Len() > nonceSize):
+		case !judged && (err == nil || rw.written.Len() > 0):
 			t.Fatalf("%d bytes sent to an unauthenticated peer, error %v", rw.written.Len(), err)
 		case judged && (!proven || v != verdictOtherCluster || len(payload) > maxStatementSize):
 			t.Fatal("an unauthenticated or oversized statement was evaluated")
@@ -73,9 +71,9 @@ func FuzzDial(f *testing.F) {
 		if proven {
 			proof = h.mac(acceptorRole, self.encodeDialer(), payload)
 		}
-		input := bytes.NewBuffer(make([]byte, nonceSize))
+		input := new(bytes.Buffer)
 		_ = writeStatement(input, payload, proof)
-		peer, err := h.dial(&scriptedConn{Reader: input}, bytes.NewReader(make([]byte, nonceSize)), self)
+		peer, err := h.dial(&scriptedConn{Reader: input}, self)
 		if err == nil && (!proven || !bytes.HasPrefix(payload, peer.encodeAcceptor())) {
 			t.Fatalf("accepted %+v from the unauthenticated or different input %q", peer, payload)
 		}

@@ -16,14 +16,10 @@ const (
 )
 
 const (
-	greeting         = "LRDP\x01"
-	nonceSize        = 32
 	maxStatementSize = 1024
 	maxIDLength      = 255
 	maxPresenceSize  = 400
 )
-
-type nonce [nonceSize]byte
 
 // verdict is the acceptor's decision on an authenticated dialer.
 type verdict byte
@@ -35,7 +31,6 @@ const (
 	verdictUnknownService
 	verdictNotMember
 	verdictNotAdmitted
-	verdictPlaintext
 )
 
 // statement is the handshake message in which one end identifies itself. Only the dialer sends service and presence, and
@@ -76,7 +71,7 @@ func (s *statement) appendIdentity(b []byte) []byte {
 	for _, id := range []string{s.cluster, s.node} {
 		b = append(append(b, byte(len(id))), id...)
 	}
-	return s.compression.append(b)
+	return binary.BigEndian.AppendUint64(append(b, byte(s.compression.mode)), s.compression.zone)
 }
 
 func decodeDialer(b []byte) (s statement, err error) {
@@ -125,27 +120,27 @@ func (s *statement) decodeIdentity(b []byte) (rest []byte, err error) {
 		end := 1 + int(b[0])
 		*id, b = string(b[1:end]), b[end:]
 	}
-	s.compression = decodeCompressionOffer(b)
-	return b[min(len(b), compressionOfferSize):], nil
+	if len(b) < compressionOfferSize {
+		return nil, errMalformed
+	}
+	s.compression = compressionOffer{mode: Compression(b[0]), zone: binary.BigEndian.Uint64(b[1:])}
+	return b[compressionOfferSize:], nil
 }
 
 // transcript holds the key and the inputs that both MACs of one handshake share.
 type transcript struct {
-	secret                     string
-	previousSecret             string // accept switches to it if the dialer has used it; "" for none
-	binding                    []byte // TLS channel binding; nil without TLS
-	omitsNonces                bool   // see shortHandshake; the nonces are then zero
-	dialerNonce, acceptorNonce nonce
+	secret         string
+	previousSecret string // accept switches to it if the dialer has used it; "" for none
+	binding        []byte // keying material of the TLS session
 }
 
 // mac returns the MAC that the given role sends over the statements so far, the last of which is its own.
 func (t *transcript) mac(role byte, statements ...[]byte) []byte {
 	h := hmac.New(sha256.New, []byte(t.secret))
-	h.Write([]byte(greeting))
+	h.Write([]byte(macLabel))
 	h.Write([]byte{role, byte(len(t.binding))})
 	h.Write(t.binding)
-	h.Write(t.dialerNonce[:])
-	h.Write(t.acceptorNonce[:])
+	h.Write(make([]byte, macPadding))
 	for _, s := range statements {
 		h.Write(binary.BigEndian.AppendUint16(nil, uint16(len(s))))
 		h.Write(s)
@@ -153,24 +148,13 @@ func (t *transcript) mac(role byte, statements ...[]byte) []byte {
 	return h.Sum(nil)
 }
 
+// The constant inputs of a MAC.
 const (
+	macLabel     = "LRDP\x01"
+	macPadding   = 64 // zero bytes
 	dialerRole   = 'D'
 	acceptorRole = 'A'
 )
-
-// readGreeting reads the dialer's first message and returns its nonce.
-func readGreeting(r io.Reader) (n nonce, err error) {
-	var b [len(greeting) + nonceSize]byte
-	// Read the magic first, to reject other protocols without waiting for more bytes.
-	if _, err := io.ReadFull(r, b[:len(greeting)]); err != nil {
-		return n, err
-	}
-	if string(b[:len(greeting)]) != greeting {
-		return n, errMalformed
-	}
-	_, err = io.ReadFull(r, n[:])
-	return n, err
-}
 
 // writeStatement writes an encoded statement, preceded by its length and followed by its MAC.
 func writeStatement(w io.Writer, s, mac []byte) error {
@@ -196,13 +180,9 @@ func readStatement(r io.Reader) (s, mac []byte, err error) {
 	return b[:n], b[n:], nil
 }
 
-// accept runs the acceptor's side of the handshake. Once the dialer is authenticated, it calls decide, which may narrow
-// the versions in self, and sends the verdict. A dialer that fails authentication receives nothing but the nonce.
-func (t *transcript) accept(rw io.ReadWriter, random io.Reader, self *statement, decide func(statement) verdict) (
-	theirs statement, v verdict, err error) {
-	if err = t.acceptNonce(rw, random); err != nil {
-		return theirs, v, err
-	}
+// accept runs the acceptor's side of the handshake. Once the dialer is authenticated, it calls decide, and sends the verdict.
+// A dialer that fails authentication receives nothing.
+func (t *transcript) accept(rw io.ReadWriter, self statement, decide func(statement) verdict) (theirs statement, v verdict, err error) {
 	received, mac, err := readStatement(rw)
 	if err != nil {
 		return theirs, v, err
@@ -222,10 +202,7 @@ func (t *transcript) accept(rw io.ReadWriter, random io.Reader, self *statement,
 }
 
 // dial runs the dialer's side of the handshake and returns the acceptor's authenticated statement.
-func (t *transcript) dial(rw io.ReadWriter, random io.Reader, self statement) (theirs statement, err error) {
-	if err = t.offerNonce(rw, random); err != nil {
-		return theirs, err
-	}
+func (t *transcript) dial(rw io.ReadWriter, self statement) (theirs statement, err error) {
 	own := self.encodeDialer()
 	if err = writeStatement(rw, own, t.mac(dialerRole, own)); err != nil {
 		return theirs, err
@@ -241,37 +218,4 @@ func (t *transcript) dial(rw io.ReadWriter, random io.Reader, self statement) (t
 		return theirs, ErrSecret
 	}
 	return decodeAcceptor(received)
-}
-
-// offerNonce runs the dialer's side of the exchange of nonces, unless that is omitted.
-func (t *transcript) offerNonce(rw io.ReadWriter, random io.Reader) error {
-	if t.omitsNonces {
-		return nil
-	}
-	if _, err := io.ReadFull(random, t.dialerNonce[:]); err != nil {
-		return fmt.Errorf("generate a nonce: %w", err)
-	}
-	if _, err := rw.Write(append([]byte(greeting), t.dialerNonce[:]...)); err != nil {
-		return err
-	}
-	_, err := io.ReadFull(rw, t.acceptorNonce[:])
-	if errors.Is(err, io.EOF) || isReset(err) {
-		return fmt.Errorf("the peer closed the connection without a reply (check that tls-cluster is the same on both nodes): %w", err)
-	}
-	return err
-}
-
-// acceptNonce is the counterpart of offerNonce.
-func (t *transcript) acceptNonce(rw io.ReadWriter, random io.Reader) (err error) {
-	if t.omitsNonces {
-		return nil
-	}
-	if t.dialerNonce, err = readGreeting(rw); err != nil {
-		return err
-	}
-	if _, err = io.ReadFull(random, t.acceptorNonce[:]); err != nil {
-		return fmt.Errorf("generate a nonce: %w", err)
-	}
-	_, err = rw.Write(t.acceptorNonce[:])
-	return err
 }

@@ -47,9 +47,8 @@ type Options struct {
 	// Foreign, if set, is called for each authenticated dialer whose cluster this node is not in. It must not block.
 	Foreign func(s Service, presence string)
 
-	// MayRunPrevious, if set, reports whether a peer may have the previous release. It gets the ID of a node that was dialed, or "" for
-	// any node. A dialer's release needs no lookup: those before the previous one send no presence.
-	MayRunPrevious func(node string) bool
+	// MayRunPrevious, if set, reports whether peers may have the previous release.
+	MayRunPrevious func() bool
 
 	// HandshakeTimeout limits the duration of a handshake, including TLS.
 	HandshakeTimeout time.Duration
@@ -64,7 +63,7 @@ type Options struct {
 
 	// Clock is the wall clock, for deadlines.
 	Clock func() time.Time
-	// Random is the source of nonces and of the throwaway key. It must be cryptographically secure.
+	// Random is the source of the throwaway key. It must be cryptographically secure.
 	Random io.Reader
 	Logger *slog.Logger
 }

@@ -3,6 +3,7 @@ package peer
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -77,8 +78,7 @@ func TestConnectionsReachTheirService(t *testing.T) {
 			t.Fatal(err)
 		}
 		checkRoundTrip(t, dialed, accepted)
-		if dialed.(*Conn).RemoteNode() != "b" || accepted.(*Conn).RemoteNode() != "a" ||
-			accepted.(*Conn).RemoteCluster() != "larder" || accepted.(*Conn).Version() != maxProtocolVersion {
+		if dialed.(*Conn).RemoteNode() != "b" || accepted.(*Conn).RemoteNode() != "a" {
 			t.Fatalf("%+v %+v", dialed, accepted)
 		}
 	}
@@ -148,31 +148,24 @@ func TestHandshakeRequiresCommonProtocolVersion(t *testing.T) {
 		}
 	}
 	a.minVersion, a.maxVersion = 0, 9
-	c, err := dial(t, a, b, Service{Raft, 1})
-	if err != nil || c.(*Conn).Version() != maxProtocolVersion {
+	if _, err := dial(t, a, b, Service{Raft, 1}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// The previous release and all before it have the same protocol version.
 func TestOnlyThePreviousReleaseMixes(t *testing.T) {
 	for name, c := range map[string]struct {
-		hasPresence       bool
-		mayRunPrevious    func(node string) bool
-		inbound, outbound bool
+		version               uint16
+		mayRunPrevious, mixes bool
 	}{
-		"the previous release":     {true, func(string) bool { return true }, true, true},
-		"an older one":             {false, func(node string) bool { return node != "old" }, false, false},
-		"an outdated record":       {true, func(node string) bool { return node != "old" }, true, false},
-		"below the required level": {true, func(string) bool { return false }, false, false},
+		"the previous release":     {minProtocolVersion, true, true},
+		"an older one":             {minProtocolVersion - 1, true, false},
+		"below the required level": {minProtocolVersion, false, false},
 	} {
-		current, previous := options("new"), options("old")
-		current.MayRunPrevious = c.mayRunPrevious
-		if c.hasPresence {
-			previous.Presence = func(string) string { return "here" }
-		}
-		upgraded, other, old := listen(t, current), listen(t, options("other")), listen(t, previous)
-		old.maxVersion = minProtocolVersion
+		current := options("new")
+		current.MayRunPrevious = func() bool { return c.mayRunPrevious }
+		upgraded, other, old := listen(t, current), listen(t, options("other")), listen(t, options("old"))
+		old.minVersion, old.maxVersion = c.version-1, c.version
 		for _, e := range []*Endpoint{upgraded, other, old} {
 			e.Serve(Service{Raft, 1})
 		}
@@ -181,39 +174,51 @@ func TestOnlyThePreviousReleaseMixes(t *testing.T) {
 				t.Errorf("%s, %s: got %v, want accepted = %t", name, direction, err, accepted)
 			}
 		}
-		check("inbound", old, upgraded, c.inbound)
-		check("outbound", upgraded, old, c.outbound)
+		check("inbound", old, upgraded, c.mixes)
+		check("outbound", upgraded, old, c.mixes)
 		check("from the same release", other, upgraded, true)
 		check("to the same release", upgraded, other, true)
 	}
 }
 
-// TestUnauthenticatedClientReceivesAtMostANonce checks that the nonce is sent only after a valid greeting.
-func TestUnauthenticatedClientReceivesAtMostANonce(t *testing.T) {
-	e := listen(t, options("a"))
-	e.Serve(Service{Control, 0})
-	greet := greeting + strings.Repeat("n", nonceSize)
-	for _, c := range []struct {
-		sends     string
-		wantBytes int
-	}{
-		{"GET / HTTP/1.1\r\n\r\n", 0},
-		{"*1\r\n$4\r\nPING\r\n", 0},
-		{"LRDP\x02" + strings.Repeat("n", nonceSize), 0},
-		{greet + "\x00\x10" + strings.Repeat("x", 48), nonceSize},
-		{greet + "\xff\xff", nonceSize},
-		{greet + "\x00\x00" + strings.Repeat("x", 32), nonceSize},
-	} {
+// TestOtherProtocolsGetNoReply also checks that only a node without encryption is worth a warning.
+func TestOtherProtocolsGetNoReply(t *testing.T) {
+	for sends, warns := range map[string]bool{"GET / HTTP/1.1\r\n\r\n": false, "*1\r\n$4\r\nPING\r\n": false, "LRDP\x01nonce": true} {
+		var log bytes.Buffer
+		o := options("a")
+		o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		e := listen(t, o)
 		conn, err := net.Dial("tcp", e.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := conn.Write([]byte(c.sends)); err != nil {
+		if _, err := conn.Write([]byte(sends)); err != nil {
 			t.Fatal(err)
 		}
-		heard, err := io.ReadAll(conn)
-		if len(heard) != c.wantBytes || err != nil && !isReset(err) {
-			t.Errorf("after sending %q: received %d bytes, error %v", c.sends, len(heard), err)
+		if heard, err := io.ReadAll(conn); len(heard) > 0 || err != nil && !isReset(err) {
+			t.Errorf("after sending %q: received %d bytes, error %v", sends, len(heard), err)
+		}
+		_ = conn.Close()
+		_ = e.Close() // it waits for the writer of the log
+		if strings.Contains(log.String(), "upgrade the older node") != warns {
+			t.Errorf("after sending %q, the log has %q", sends, &log)
+		}
+	}
+}
+
+func TestUnauthenticatedClientReceivesNothingAfterTLS(t *testing.T) {
+	e := listen(t, options("a"))
+	e.Serve(Service{Control, 0})
+	for _, sends := range []string{"\x00\x10" + strings.Repeat("x", 48), "\xff\xff", "\x00\x00" + strings.Repeat("x", 32)} {
+		conn, err := tls.Dial("tcp", e.Addr().String(), e.throwaway)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := conn.Write([]byte(sends)); err != nil {
+			t.Fatal(err)
+		}
+		if heard, err := io.ReadAll(conn); len(heard) > 0 || err != nil && !isReset(err) {
+			t.Errorf("after sending %q: received %d bytes, error %v", sends, len(heard), err)
 		}
 		_ = conn.Close()
 	}
@@ -245,17 +250,11 @@ func TestExcessHandshakesAreClosedAndLoggedOnce(t *testing.T) {
 	var logLines lineCounter
 	o.Logger = slog.New(slog.NewTextHandler(&logLines, nil))
 	e := listen(t, o)
-	first, err := net.Dial("tcp", e.Addr().String())
+	first, err := tls.Dial("tcp", e.Addr().String(), e.throwaway) // its peer handshake stays in progress
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = first.Close() }()
-	if _, err := first.Write([]byte(greeting + strings.Repeat("n", nonceSize))); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := io.ReadFull(first, make([]byte, nonceSize)); err != nil { // the handshake is in progress
-		t.Fatal(err)
-	}
 	for range 10 {
 		second, err := net.Dial("tcp", e.Addr().String())
 		if err != nil {
@@ -289,12 +288,11 @@ func (l *lineCounter) Write(b []byte) (int, error) {
 // dialer's own messages.
 func TestDialRejectsListenerWithoutSecret(t *testing.T) {
 	e := listen(t, options("a"))
-	plaintext := credentials{secret: e.opts.Secret}
-	for name, answer := range map[string]func(hello, received []byte) []byte{
-		"nothing":    func([]byte, []byte) []byte { return nil },
-		"reflection": func(_, received []byte) []byte { return received },
-		"garbage":    func([]byte, []byte) []byte { return append([]byte{0, 9}, make([]byte, 9+32)...) },
-		"too much":   func([]byte, []byte) []byte { return []byte{0xff, 0xff} },
+	for name, answer := range map[string]func(received []byte) []byte{
+		"nothing":    func([]byte) []byte { return nil },
+		"reflection": func(received []byte) []byte { return received },
+		"garbage":    func([]byte) []byte { return append([]byte{0, 9}, make([]byte, 9+32)...) },
+		"too much":   func([]byte) []byte { return []byte{0xff, 0xff} },
 	} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -308,21 +306,16 @@ func TestDialRejectsListenerWithoutSecret(t *testing.T) {
 				return
 			}
 			defer func() { _ = c.Close() }()
-			hello := make([]byte, len(greeting)+nonceSize)
-			if _, err := io.ReadFull(c, hello); err != nil {
-				return
-			}
-			// Echo the dialer's nonce, so that its proof resembles a valid response as closely as possible.
-			_, _ = c.Write(hello[len(greeting):])
+			c = tls.Server(c, e.throwaway)
 			statement, proof, err := readStatement(c)
 			if err != nil {
 				return
 			}
 			var received bytes.Buffer
 			_ = writeStatement(&received, statement, proof)
-			_, _ = c.Write(answer(hello, received.Bytes()))
+			_, _ = c.Write(answer(received.Bytes()))
 		}()
-		_, err = e.dial(context.Background(), l.Addr().String(), "", Service{Raft, 1}, plaintext)
+		_, err = e.Dial(t.Context(), l.Addr().String(), Service{Raft, 1})
 		if !errors.Is(err, ErrSecret) && !errors.Is(err, errMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}

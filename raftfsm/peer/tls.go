@@ -15,25 +15,19 @@ import (
 
 // Every connection uses TLS 1.3. Without Options.TLS, the acceptor presents a throwaway certificate, which is not verified: the MACs
 // of the handshake cover keying material of the session, so the secret authenticates both of its ends.
-//
-// Only a node of the previous release is served in the clear. An attacker cannot force that on two newer nodes, because their
-// statements have their versions.
 
 const (
-	// firstEncryptedVersion is the protocol version from which a node always offers TLS.
-	firstEncryptedVersion = 2
-	// shortHandshake is the application protocol with which both ends omit the nonces. The keying material takes their place, and
-	// TLS adds no round trip.
-	shortHandshake = "larder/2"
+	// applicationProtocol is negotiated by TLS. Releases that cannot mix with this one lack it.
+	applicationProtocol = "larder/2"
 	// throwawayName is the common name of throwaway certificates.
 	throwawayName = "larder throwaway"
 )
 
 var (
-	errNoTLS            = errors.New("the peer closed the connection during the TLS handshake")
+	errNoTLS            = errors.New("the peer closed the connection during the TLS handshake: it is overloaded, or its release is too old")
+	errEarlyProtocol    = fmt.Errorf("%w; upgrade the older node", ErrVersion)
 	errNoKeyingMaterial = errors.New("the TLS session offers no keying material: both nodes must use TLS 1.3")
 	errAuthority        = errors.New("a certificate was refused (check that tls-cluster is the same on both nodes)")
-	errPlaintext        = errors.New("the connection is not encrypted, although both nodes support that")
 )
 
 // newThrowawayConfig returns the TLS configuration of an endpoint without Options.TLS. All its messages have constant sizes, so
@@ -64,7 +58,7 @@ func newThrowawayConfig(random io.Reader) (*tls.Config, error) {
 // forPeers adds the settings that all connections have to a configuration, and returns it.
 func forPeers(config *tls.Config) *tls.Config {
 	config.MinVersion = tls.VersionTLS13
-	config.NextProtos = []string{shortHandshake}
+	config.NextProtos = []string{applicationProtocol}
 	config.SessionTicketsDisabled = true
 	config.DynamicRecordSizingDisabled = true // each record takes a system call
 	return config
@@ -125,15 +119,10 @@ func verifyChain(config *tls.Config, chain []*x509.Certificate) error {
 type channel struct {
 	// socket has the deadlines. Closing it directly omits the final alert of TLS, which could block.
 	socket net.Conn
-	// stream carries the data. It is a *tls.Conn unless binding is nil.
-	stream io.ReadWriter
+	stream *tls.Conn
 	// binding is keying material that only the two ends of the TLS session know.
 	binding []byte
-	// isShort is set if both ends have agreed on shortHandshake.
-	isShort bool
 }
-
-func (c channel) isEncrypted() bool { return c.binding != nil }
 
 // encrypt runs the TLS handshake of a connection on top of socket.
 func encrypt(socket net.Conn, c *tls.Conn) (channel, error) {
@@ -141,80 +130,40 @@ func encrypt(socket net.Conn, c *tls.Conn) (channel, error) {
 		return channel{}, err
 	}
 	state := c.ConnectionState()
+	if state.NegotiatedProtocol != applicationProtocol {
+		return channel{}, errEarlyProtocol
+	}
 	binding, err := state.ExportKeyingMaterial("EXPORTER-larder-peer", nil, 32)
 	if err != nil {
 		return channel{}, fmt.Errorf("%w: %w", errNoKeyingMaterial, err)
 	}
-	return channel{socket: socket, stream: c, binding: binding, isShort: state.NegotiatedProtocol == shortHandshake}, nil
+	return channel{socket: socket, stream: c, binding: binding}, nil
 }
 
-// tlsRecordType is the first byte of a TLS handshake.
-const tlsRecordType = 0x16
-
-// acceptChannel runs the TLS handshake on an accepted connection, unless the dialer begins without one and may do so.
+// acceptChannel runs the TLS handshake on an accepted connection.
 func (e *Endpoint) acceptChannel(socket net.Conn) (channel, error) {
-	var first [1]byte
-	if _, err := io.ReadFull(socket, first[:]); err != nil {
-		return channel{}, err
-	}
-	peeked := &peekedConn{socket, first[:]}
+	c, err := encrypt(socket, tls.Server(socket, e.serverConfig()))
+	record, isNotTLS := errors.AsType[tls.RecordHeaderError](err)
 	switch {
-	case first[0] == tlsRecordType:
-		return encrypt(socket, tls.Server(peeked, e.serverConfig()))
-	case !e.requiresAuthority():
-		return channel{socket: socket, stream: peeked}, nil
-	case first[0] == greeting[0]:
-		return channel{}, errAuthority
+	case !isNotTLS:
+		return c, err
+	case string(record.RecordHeader[:]) == macLabel: // the first bytes from a release without encryption
+		return c, errEarlyProtocol
 	}
-	return channel{}, errMalformed
+	return c, errMalformed
 }
 
-// dialChannel runs the TLS handshake on a dialed connection if secure is set.
-func (e *Endpoint) dialChannel(socket net.Conn, secure bool) (channel, error) {
-	if !secure {
-		return channel{socket: socket, stream: socket}, nil
-	}
+// dialChannel runs the TLS handshake on a dialed connection.
+func (e *Endpoint) dialChannel(socket net.Conn) (channel, error) {
 	c, err := encrypt(socket, tls.Client(socket, e.clientConfig()))
-	switch {
-	case errors.Is(err, io.EOF) || isReset(err):
+	if errors.Is(err, io.EOF) || isReset(err) {
 		return c, fmt.Errorf("%w: %w", errNoTLS, err)
-	case err == nil && !c.isShort && e.opts.TLS == nil:
-		// The previous release uses TLS only with certificates at both ends.
-		return c, fmt.Errorf("%w: %w", errNoTLS, errAuthority)
 	}
 	return c, err
-}
-
-// requiresAuthority reports whether every peer needs a certificate from the authority of Options.TLS.
-func (e *Endpoint) requiresAuthority() bool { return e.opts.TLS != nil && !e.opts.TLSOptional }
-
-// mayDialPlaintext reports whether a peer that refuses TLS may be a node of the previous release that this one can talk to.
-func (e *Endpoint) mayDialPlaintext() bool {
-	return !e.requiresAuthority() && e.minVersionFor("") < firstEncryptedVersion
-}
-
-// isDowngraded reports whether a connection lacks encryption although the peer supports it.
-func (c channel) isDowngraded(peer statement) bool {
-	return !c.isEncrypted() && peer.maxVersion >= firstEncryptedVersion
 }
 
 // isAlert reports whether err is a TLS alert from the peer. After the TLS handshake, that is the refusal of a client certificate.
 func isAlert(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "remote error"
-}
-
-// peekedConn is a connection whose first bytes have been read already.
-type peekedConn struct {
-	net.Conn
-	peeked []byte
-}
-
-func (c *peekedConn) Read(b []byte) (int, error) {
-	if len(c.peeked) == 0 {
-		return c.Conn.Read(b)
-	}
-	n := copy(b, c.peeked)
-	c.peeked = c.peeked[n:]
-	return n, nil
 }

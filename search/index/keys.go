@@ -16,8 +16,7 @@ import (
 // formatVersion changes with the layout, and with the way in which values become postings.
 const formatVersion = 2
 
-// longKeysVersion is formatVersion with entries of keys beyond source.MaxKeyBytes. It makes 0.13.0 rebuild the indexes, because
-// that release would never remove such an entry.
+// longKeysVersion is formatVersion with entries of keys beyond source.MaxKeyBytes.
 const longKeysVersion = 3
 
 // upgradableVersion lacks the segments of compounds, the sets of documents that have a text field, documents with several

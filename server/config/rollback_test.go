@@ -3,6 +3,7 @@ package config
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -86,6 +87,23 @@ func TestRewriteHidesNewValuesFromThePreviousRelease(t *testing.T) {
 	} {
 		if got := markNewDirectives(c.line, c.marked); got != c.want {
 			t.Errorf("%q with marked = %t: got %q, want %q", c.line, c.marked, got, c.want)
+		}
+	}
+}
+
+// CONFIG REWRITE of earlier releases has written these lines.
+func TestRemovedDirectivesAreAcceptedOnlyInFiles(t *testing.T) {
+	const text = "#since-0.10.0 unknown-outcome close\ncluster-forward-pipelines no\n"
+	c, warnings, err := Load(Options{Memory: 1 << 30, Args: []string{"-"}, Stdin: strings.NewReader(text)})
+	if err != nil || len(warnings) != 2 {
+		t.Fatalf("got %v and the warnings %q, want two warnings", err, warnings)
+	}
+	for name, value := range map[string]string{"unknown-outcome": "close", "cluster-forward-pipelines": "no"} {
+		if got := c.Get(name); len(got) > 0 {
+			t.Errorf("CONFIG GET %s returns %v", name, got)
+		}
+		if c.Set([]Pair{{Name: name, Value: value}}, true) == nil {
+			t.Errorf("CONFIG SET accepts %s", name)
 		}
 	}
 }

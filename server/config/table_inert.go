@@ -49,9 +49,6 @@ var inertTable = []struct {
 		{"jemalloc-bg-thread", "yes", Mutable, bools, nil},
 		{"maxmemory-eviction-tenacity", "10", Mutable, upTo(100), nil},
 	}},
-	{"Larder closes the connections of workers, and replies INDETERMINATE to other clients", []inertRow{
-		{"unknown-outcome", "error", Mutable, text(choice[bool]{{"error", false}, {"close", true}}), nil},
-	}},
 	{"Larder compacts its memory automatically", []inertRow{
 		{"activedefrag", "no", Mutable, bools, nil},
 		{"active-defrag-cycle-max", "25", Mutable, text(number[int64]{1, 99, 1}), nil},
@@ -130,8 +127,9 @@ var inertTable = []struct {
 	{scriptLimitReason, []inertRow{
 		{"lua-replicate-commands", "yes", FileOnly, anyWord, nil},
 	}},
-	{"in cluster mode, Larder redirects all clients and forwards no commands", []inertRow{
-		{"cluster-forward-pipelines", "auto", Mutable, text(words("auto", "no", "yes")), nil},
+	{"it has been removed from Larder", []inertRow{ // CONFIG REWRITE of earlier versions has put them into files
+		{"cluster-forward-pipelines", "auto", FileOnly, anyWord, nil},
+		{"unknown-outcome", "error", FileOnly, anyWord, nil},
 	}},
 	{"Larder loads no modules", []inertRow{
 		{"enable-module-command", "no", 0, text(words("no", "yes", "local")), nil},

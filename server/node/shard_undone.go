@@ -130,7 +130,7 @@ func (sh *Shard) ScriptRefusal(call keyspace.ScriptCall) time.Duration {
 // KillScript makes the shard's leader stop a running script at its next chance. It reports whether this replica can do that without
 // leaving the script's writes.
 func (sh *Shard) KillScript(s *keyspace.LongScript) bool {
-	if !sh.Node.Supports(keyspace.UndoLevel) || sh.Group.State() != raft.Leader {
+	if sh.Group.State() != raft.Leader {
 		return false
 	}
 	sh.scripts.killed.Store(s)

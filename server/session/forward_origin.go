@@ -34,7 +34,7 @@ func (l *Loop) newOrigin(c *transport.Conn) *origin.Client {
 	if !c.Trusted() {
 		return nil
 	}
-	return origin.New(origin.Link{Addr: c.RemoteAddr(), Shared: c.Multiplexed(), InCluster: l.host.Node.Clustered})
+	return origin.New(origin.Link{Addr: c.RemoteAddr(), Shared: c.Multiplexed()})
 }
 
 // serveNode runs a command that only other nodes may send. It returns proceed for any other name, and disconnects a peer that sends

@@ -131,7 +131,7 @@ func (s refusedCalls) poll(now time.Time) (done bool) {
 			c.tally = stats.TalliedHere // when it joined its batch
 			s.sendCall(&c.call, c.encode(), rt, nil)
 			s.routeState.afterReroute(s.upstreams)
-		case s.host.Forwarding != nil && s.origin.ReturnsCalls():
+		case s.host.Forwarding != nil && s.returnsCalls():
 			s.finishUnapplied(c.call, s.origin.MovedReply())
 		case !s.rebatch(c, rt, now):
 			s.refusedCalls = append(s.refusedCalls, list[i:]...)

@@ -32,7 +32,7 @@ func (s *session) startPop(r *request) step {
 		}
 	case s.multi == nil:
 		d := s.host.Node.DatabaseSettings(r.db)
-		if !d.NoRedelivery && s.needsTicket(r, d.Redeliver) || s.mayKeepForReply(r) && s.host.isShortOfReplyRoom() {
+		if !d.NoRedelivery && r.needsTicket(d.Redeliver) || r.mayHaveTicket() && s.host.isShortOfReplyRoom() {
 			return s.assignTicket(r)
 		}
 	}
@@ -40,12 +40,9 @@ func (s *session) startPop(r *request) step {
 }
 
 // needsTicket reports whether a pop may be redelivered, unless its database has REDELIVER no. allPops is set for REDELIVER yes.
-func (s *session) needsTicket(r *request, allPops bool) bool {
-	return r.mayHaveTicket() && (allPops || r.entry.takesJobs && s.host.redeliversByDefault())
+func (r *request) needsTicket(allPops bool) bool {
+	return r.mayHaveTicket() && (allPops || r.entry.takesJobs)
 }
-
-// redeliversByDefault reports whether the cluster has reached command.RedeliveryByDefaultLevel.
-func (h *Host) redeliversByDefault() bool { return h.Node.Supports(command.RedeliveryByDefaultLevel) }
 
 // mayHaveTicket reports whether a pop has a reply that its client waits for.
 func (c *call) mayHaveTicket() bool { return !c.silent && !c.importer }
@@ -55,7 +52,7 @@ func (s *session) issueTicket(c *call) *tickets.Ticket {
 	if s.tickets == nil {
 		s.tickets = s.loop.ticketPoller.NewQueue(s.conn, &s.replies)
 	}
-	if c.entry.takesJobs && s.host.redeliversByDefault() {
+	if c.entry.takesJobs {
 		return s.tickets.IssueNext()
 	}
 	return s.tickets.Issue()
@@ -73,7 +70,7 @@ func (s *session) assignTicket(r *request) step {
 // ticketHeader returns the argument of dispatch.TicketCommand for a pop that is about to be forwarded, or nil. A pop that is sent
 // again gets a ticket, because the leader may have refused it for the lack of one.
 func (s *session) ticketHeader(c *forwardedCall) []byte {
-	if c.wasSent && c.ticket == nil && c.mayHaveTicket() && !s.closed && s.host.redeliversByDefault() {
+	if c.wasSent && c.ticket == nil && c.mayHaveTicket() && !s.closed {
 		c.ticket = s.issueTicket(&c.call)
 	}
 	c.wasSent = true
@@ -95,7 +92,7 @@ func (s *session) ticketToLog(r *request, ls *loopShard) (keyspace.Ticket, step)
 	case r.ticket != nil:
 	case s.origin == nil:
 		st = s.assignTicket(r)
-	case s.host.redeliversByDefault(): // an earlier release would never add a ticket
+	default:
 		st = s.refuseForwarded(r)
 	}
 	t := r.ticket.Value()
@@ -111,10 +108,9 @@ func (s *session) redelivers(r *request, sh *node.Shard) bool {
 	case logged.NoRedelivery, own.NoRedelivery && logged.Revision == 0:
 		return false
 	case r.ticket == nil:
-		return s.needsTicket(r, logged.Redeliver)
+		return r.needsTicket(logged.Redeliver)
 	}
-	// Before RedeliveryByDefaultLevel, only REDELIVER yes gives a pop a ticket.
-	return r.entry.takesJobs || logged.Redeliver || own.Redeliver || !s.host.redeliversByDefault()
+	return r.entry.takesJobs || logged.Redeliver || own.Redeliver
 }
 
 // keptPop is a blocking pop that this node has run as the leader of a shard.

@@ -27,15 +27,10 @@ func (h *Host) isShortOfReplyRoom() bool {
 	return belowLimit < ampleReplyRoom || known && free-spool.DiskReserve < ampleReplyRoom
 }
 
-// mayKeepForReply reports whether a pop can be logged with keyspace.Ticket.AtMostOnce.
-func (s *session) mayKeepForReply(r *request) bool {
-	return r.mayHaveTicket() && s.host.redeliversByDefault()
-}
-
-// keepsForReply reports whether the leader logs a pop that way, given that it is not redelivered. Any ticket is a reason, because
-// only the client's node knows its own room.
+// keepsForReply reports whether the leader logs a pop with keyspace.Ticket.AtMostOnce, given that it is not redelivered.
+// Any ticket is a reason, because only the client's node knows its own room.
 func (s *session) keepsForReply(r *request, ls *loopShard) bool {
-	return s.mayKeepForReply(r) && (r.ticket != nil || s.host.isShortOfReplyRoom() || ls.mayPopMuch(r))
+	return r.mayHaveTicket() && (r.ticket != nil || s.host.isShortOfReplyRoom() || ls.mayPopMuch(r))
 }
 
 // mayPopMuch reports whether the elements of a pop may exceed half of ampleReplyRoom.

@@ -66,7 +66,7 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 	var p route.Plan
 	s.plan(&p, r, rt)
 	o := rt.OwnerIn(p.DB, p.FirstSlot)
-	if s.origin.ReturnsCalls() {
+	if s.returnsCalls() {
 		if s.origin.NamesShard() {
 			o = rt.OwnerByID(s.origin.Description().Shard)
 		}
@@ -197,7 +197,7 @@ func (s *session) leaveToLeader(r *request) step {
 // request waits if its shard is only temporarily leaderless, and a transaction aborts if its watched keys have moved.
 func (s *session) redirect(r *request, why error) step {
 	switch {
-	case s.origin != nil && (why == NoLeader || why == TryAgain && s.origin.ReturnsCalls()):
+	case s.origin != nil && (why == NoLeader || why == TryAgain && s.returnsCalls()):
 		return s.refuseForwarded(r)
 	case s.inCluster() && r.isExec() && s.watches.isSpoilt(false):
 		return s.abortExec(r)
@@ -214,10 +214,10 @@ func (s *session) redirect(r *request, why error) step {
 	return s.fail(r, why.Error())
 }
 
-// notLeaderError returns the error for a command on a slot whose shard this node does not lead. For noSlot, without cluster
-// mode, and for a call that returns to its node, it is always NoLeader.
+// notLeaderError returns the error for a command on a slot whose shard this node does not lead. For noSlot, and without
+// cluster mode, it is always NoLeader.
 func (s *session) notLeaderError(slot int) error {
-	if slot == noSlot || !s.inCluster() || s.origin.ReturnsCalls() {
+	if slot == noSlot || !s.inCluster() {
 		return NoLeader
 	}
 	return redirection(s.host.Node.Routing.Load(), slot, s.addressChoice())

@@ -23,6 +23,9 @@ const (
 // inCluster reports whether cluster mode is on.
 func (s *session) inCluster() bool { return s.host.Node.Clustered }
 
+// returnsCalls reports whether the client's node has placed its calls. Those that cannot run here then return to that node.
+func (s *session) returnsCalls() bool { return s.origin != nil && !s.inCluster() }
+
 // forwards reports whether the session may send any command to other nodes.
 func (s *session) forwards() bool { return s.host.forwardsAll() && s.duties.Routes }
 
@@ -128,7 +131,7 @@ func (s *session) survey(p *route.Plan, r *request, rt *node.Routing, o *node.Ow
 		x.Batched = s.localCalls() > 0
 		return nil, x
 	}
-	if sh = o.Local; s.inCluster() && !s.origin.ReturnsCalls() {
+	if sh = o.Local; s.inCluster() {
 		sh = s.replicaInCluster(p, r, rt)
 	}
 	x.Leads = s.host.leads(rt, sh)

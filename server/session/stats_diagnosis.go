@@ -143,7 +143,7 @@ func (h *Host) fetchPeriods(ctx context.Context, nodeID string) (periods []waits
 	in := bufio.NewReader(conn)
 	kind, header, err := replyio.ReadHeader(in, 0)
 	if err != nil {
-		return nil, errors.New("it has not answered, or runs a release before 0.12.0")
+		return nil, errors.New("it has not answered")
 	}
 	size, err := strconv.Atoi(string(header))
 	if kind != '$' || err != nil || size < 0 || size > maxPeriodBytes {

@@ -76,7 +76,7 @@ func (s *session) awaitSlot(r *request, sh *node.Shard, refusal engine.Refusal) 
 		return s.leaveToLeader(r)
 	}
 	s.loop.endRead()
-	left := s.origin.ReturnsCalls() && s.host.Node.Routing.Load().OwnerIn(refusal.DB, int(refusal.Slot)).Shard != sh.ID
+	left := s.returnsCalls() && s.host.Node.Routing.Load().OwnerIn(refusal.DB, int(refusal.Slot)).Shard != sh.ID
 	if left || !r.mayWaitLonger(s.host.retryTimeout) {
 		return s.redirect(r, TryAgain)
 	}
@@ -99,7 +99,7 @@ func (b *batch) handleRefusal(i int, r engine.Refusal) {
 	n, logged := b.pending[i].call, b.commands.Calls()[i]
 	s := n.session
 	watched := n.exec != nil && n.exec.watcher != nil // a watched key may belong to another shard by now
-	if s.origin.ReturnsCalls() && !watched {
+	if s.returnsCalls() && !watched {
 		s.origin.Refuse()
 	}
 	if s.closed || watched {

@@ -23,12 +23,6 @@ func isRefusal(err error, codes ...string) bool {
 	return slices.Contains(codes, code)
 }
 
-// lacksShapes reports whether err is the reply of a node of 0.13.0, or of one that has asked such a node, to a purge with shapes.
-func lacksShapes(err error) bool {
-	refused, _ := errors.AsType[transfer.ServerError](err)
-	return strings.HasPrefix(string(refused), "ERR syntax error") || strings.HasSuffix(string(refused), "upgrade all nodes")
-}
-
 // backlog holds the keys of a rule that Larder has refused to delete. It is no larger than a batch.
 type backlog struct {
 	keys     []string
@@ -109,9 +103,6 @@ func (s *session) deleteKeys(groups [][]string, from pglogrepl.LSN) error {
 // describeRefusal returns the problem of a rule whose keys Larder refuses to delete. It omits the text of NOPERM, which
 // names a key.
 func describeRefusal(err error) string {
-	if lacksShapes(err) {
-		return "a node of Larder can purge only whole prefixes, which may hold other keys: upgrade all nodes"
-	}
 	if isRefusal(err, "NOPERM") {
 		return "Larder refuses to delete its keys: allow the follower's user DEL and CACHE.PURGE on the prefix"
 	}
@@ -146,7 +137,7 @@ func (s *session) startPurges(ctx context.Context) error {
 func (s *session) stepPurge(ctx context.Context) error {
 	run := s.purges.next()
 	cursor, deleted, err := s.cache.PurgeStep(run.prefix, shapesOf(run.requests), run.cursor)
-	if isRefusal(err, keyRefusals...) || lacksShapes(err) {
+	if isRefusal(err, keyRefusals...) {
 		s.purges.finish(run, time.Now(), describeRefusal(err))
 		return nil
 	}

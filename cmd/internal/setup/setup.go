@@ -186,11 +186,6 @@ func Join(o Options, token Token) (Node, error) {
 	if id.Cluster != clusterID { // a member would remove the cluster's password
 		delete(in.settings, "requirepass") // from an init on this machine; the node takes the cluster's
 	}
-	if id.Cluster != clusterID && !member.HasDefaultUser {
-		if err := in.adoptPassword(token.Address); err != nil {
-			return Node{}, err
-		}
-	}
 	for _, d := range shared {
 		if config.Lookup(d.Name) != nil && !isRedacted(d.Name, d.Value) && (!d.Default || d.Value != in.value(d.Name)) {
 			in.settings[d.Name] = d.Value
@@ -207,34 +202,6 @@ func (in *installation) finishJoin(shared []metadata.Directive) (Node, error) {
 		}
 	}
 	return in.describe(""), in.apply()
-}
-
-// adoptPassword makes the password of the member at an address a setting. Until an upgrade is finalized, each node has its own
-// requirepass, and a new one cannot get that from the cluster.
-func (in *installation) adoptPassword(address string) error {
-	c, err := dial(address)
-	if err == nil {
-		defer c.Close()
-		_, err = c.call("PING")
-	}
-	if err == nil {
-		return nil
-	}
-	if !errors.Is(err, errNoAuth) {
-		return fmt.Errorf("cannot ask the member at %s: %w", address, err)
-	}
-	password := cmp.Or(in.Password, in.value("requirepass"))
-	if password != "" {
-		_, err = c.call("AUTH", password)
-	}
-	if err != nil {
-		return fmt.Errorf("the cluster does not pass on its password until its upgrade is finalized: "+
-			"put the password in REDISCLI_AUTH, or run larder cluster finalize on a member (%w)", err)
-	}
-	if password != in.value("requirepass") {
-		in.settings["requirepass"] = password
-	}
-	return nil
 }
 
 // askTimeout limits askMember.

@@ -38,7 +38,7 @@ func newElementOrder(t *Target, scratch string, isEncrypted bool) *elementOrder 
 	return o
 }
 
-// hashSeed returns the target's hash seed. It is not known if the user may not claim databases, or the upgrade is not finalized.
+// hashSeed returns the target's hash seed. It is not known if the user may not claim databases.
 func (t *Target) hashSeed() (seed uint64, known bool) {
 	d := *t.dialer
 	d.Importing, d.location = true, stageLocation{claimed: true}

@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,7 +11,7 @@ import (
 )
 
 // An import from a running server claims only its databases. It has the whole server instead if that is in cluster mode, and so
-// has one database, if its upgrade is not finalized, or if REPLICAOF makes it a replica.
+// has one database, or if REPLICAOF makes it a replica.
 
 // sourceDatabases lists the databases of a source that have keys.
 type sourceDatabases func() (map[int]keyCounts, error)
@@ -51,11 +50,6 @@ func (f *follower) locate(inUse sourceDatabases) error {
 		return f.continueImport(all[0]) // the source may have another address now
 	case len(all) > 0:
 		return f.errOccupied(all[0])
-	}
-	if ok, err := f.target.allowsClaims(); err != nil {
-		return err
-	} else if !ok {
-		return f.checkNoOtherDatabases()
 	}
 	f.useClaims(stageLocation{claimed: true, db: f.wanted.First()}, nil)
 	return nil
@@ -112,29 +106,6 @@ func databaseSetOf(databases ...int) (keyspace.DatabaseSet, error) {
 		}
 	}
 	return keyspace.DatabasesOf(databases...), nil
-}
-
-// allowsClaims reports whether the target's databases can be claimed.
-func (t *Target) allowsClaims() (bool, error) {
-	d := *t.dialer
-	d.Importing, d.location = true, stageLocation{claimed: true}
-	c, err := d.dial(t.seed)
-	if refused, ok := errors.AsType[ServerError](err); ok && refused.code() == "ERR" {
-		return false, nil
-	} else if err != nil {
-		return false, err
-	}
-	return true, c.Close()
-}
-
-// checkNoOtherDatabases fails if an import into the whole server would stop other databases.
-func (f *follower) checkNoOtherDatabases() error {
-	used, err := f.target.usedDatabases()
-	if others := used.Minus(f.wanted); err == nil && !others.IsZero() {
-		return fmt.Errorf("%s already has keys in %s, and can keep serving those during an import only once its upgrade is finalized: "+
-			"run larder cluster finalize", f.To, describeDatabases(others))
-	}
-	return err
 }
 
 // usedDatabases returns the databases that have keys, according to INFO.

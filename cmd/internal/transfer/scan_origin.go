@@ -128,14 +128,6 @@ func (o *origin) connect() (err error) {
 	run := infoField(string(info.text), "run_id")
 	o.replaced = o.replaced || o.runID != "" && o.runID != run
 	o.runID = run
-	if infoField(string(info.text), "larder_version") == "" {
-		return nil
-	}
-	// A source that runs Larder 0.13.0 sends MOVED in pipelines only to clients that name their library.
-	if _, err := o.call(0, "CLIENT", "SETINFO", "LIB-NAME", "larder"); err != nil && !errors.As(err, &refused) {
-		o.disconnect()
-		return err
-	}
 	return nil
 }
 

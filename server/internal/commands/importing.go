@@ -125,10 +125,6 @@ func beginDatabaseImporter(c session.Client, w *resp.Writer) {
 		w.Error("NOPERM An importer needs the permission to run the 'import.set' command in all databases")
 		return
 	}
-	if n := c.Host().Node; !n.Supports(keyspace.ClaimLevel) && n.Claimed().IsZero() {
-		w.Error("ERR imports by database need a finalized upgrade: run larder cluster finalize")
-		return
-	}
 	c.Traits().ImportSource, c.Traits().ClaimsDatabases = true, true
 	w.Simple(reply.OK)
 }

@@ -12,11 +12,7 @@ import (
 
 // PurgeOn implements session.Host.PurgeOn. A step may be repeated, so it does not count as a write here.
 func (s *Service) PurgeOn(shard uint32, db int, importer bool, step session.PurgeStep) (reply []byte, done bool) {
-	op := opPurge
-	if len(step.Shapes) > 0 {
-		op = opPurgeShapes
-	}
-	r, _, err := s.call(shard, request{Op: op, DB: db, Importer: importer, Purge: &step}, time.Now().Add(maxRetryTime))
+	r, _, err := s.call(shard, request{Op: opPurge, DB: db, Importer: importer, Purge: &step}, time.Now().Add(maxRetryTime))
 	switch {
 	case err == nil:
 		return r.Reply, true

@@ -38,7 +38,7 @@ const (
 	opCountKeys
 	opPurge
 	opListCache // Command has the kind of the items
-	// opPurgeShapes is opPurge with shapes. Release 0.13.0 rejects it, but would ignore the shapes of an opPurge.
+	// opPurgeShapes is what 0.14.0 sends for an opPurge with shapes.
 	opPurgeShapes
 )
 

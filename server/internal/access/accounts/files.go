@@ -415,10 +415,9 @@ func (m *Manager) lacksPassword() bool {
 	return !m.Accounts.definesDefault() && !m.Accounts.Default().AnyPassword()
 }
 
-// storePassword stores the default user if it has a password only on this node, so that all nodes and the backups have it. That
-// waits for the finalization, because the previous release would ignore requirepass from then on.
+// storePassword stores the default user if it has a password only on this node, so that all nodes and the backups have it.
 func (m *Manager) storePassword(ctx context.Context) error {
-	if v := m.Cluster.View(); !m.lacksPassword() || v == nil || v.Level < metadata.SettingsLevel {
+	if !m.lacksPassword() || m.Cluster.View() == nil {
 		return nil
 	}
 	list := func() []*acl.User { return []*acl.User{m.Accounts.Default()} }

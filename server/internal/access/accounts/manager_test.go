@@ -129,7 +129,7 @@ func TestStartAppliesWhatHasChanged(t *testing.T) {
 		{name: "upgraded while open", first: "", set: "", second: "--requirepass|new", upgraded: true, want: "new"},
 	} {
 		m, meta := newManager(t)
-		meta.view = &metadata.View{Level: metadata.SettingsLevel, Metadata: &metadata.Cluster{}}
+		meta.view = &metadata.View{Metadata: &metadata.Cluster{}}
 		start := func(args string, joined bool) {
 			m.Accounts = newRegistry(t, strings.FieldsFunc(args, func(r rune) bool { return r == '|' })...)
 			if err := m.Start(t.Context(), joined, true); err != nil {
@@ -184,7 +184,7 @@ func TestOmittedItemsDoNotWeakenACluster(t *testing.T) {
 		{name: "emptied aclfile", nodes: 3, steps: []string{ann, "aclfile " + os.DevNull}, want: "any"},
 	} {
 		m, meta := newManager(t)
-		meta.view = &metadata.View{Level: metadata.SettingsLevel, Metadata: &metadata.Cluster{Nodes: make([]metadata.Node, c.nodes)}}
+		meta.view = &metadata.View{Metadata: &metadata.Cluster{Nodes: make([]metadata.Node, c.nodes)}}
 		var log strings.Builder
 		m.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 		for _, step := range c.steps {

@@ -24,20 +24,9 @@ import (
 const levelPollInterval = 20 * time.Millisecond
 
 // mayRunPrevious implements peer.Options.MayRunPrevious.
-func (m *Member) mayRunPrevious(id string) bool {
-	if m.ClusterID() == "" { // the response to its join tells the level
-		return true
-	}
-	if m.ClusterLevel() != metadata.MinLevel { // a finalized cluster has no unencrypted links
-		return false
-	}
-	// Older metadata, which a restarted node replays, lacks the upgrades since.
-	if v := m.View(); v != nil && v.Level >= metadata.MinLevel {
-		if n := v.Node(metadata.NodeID(id)); n != nil {
-			return !n.IsTooOld()
-		}
-	}
-	return true
+func (m *Member) mayRunPrevious() bool {
+	isJoining := m.ClusterID() == "" // the response to its join tells the level
+	return isJoining || m.ClusterLevel() == metadata.MinLevel
 }
 
 // AwaitMinLevel returns once the cluster has metadata.MinLevel, and raises it to that if this node leads the meta group. It must be called

@@ -18,7 +18,7 @@ import (
 // rollbackFormat is the part of a handshake's presence that follows presenceFormat.
 const rollbackFormat = " %d %t %d %d %d"
 
-// dialerClaim is that part. Release 0.13.0 does not send it.
+// dialerClaim is that part.
 type dialerClaim struct {
 	acceptorGeneration int64 // as the dialer has recorded it; 0 if it does not know whom it dials
 	exempt             bool  // the dialer's generation is unknown, or its replicas have been made suspect

@@ -9,8 +9,6 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-const eventsName = "notify-keyspace-events"
-
 // newSettingsMember returns a member without a network that tracks the settings which nodes share.
 func newSettingsMember(t *testing.T) *Member {
 	t.Helper()
@@ -23,10 +21,10 @@ func newSettingsMember(t *testing.T) *Member {
 	return m
 }
 
-// configSetEvents sets notify-keyspace-events as a client's CONFIG SET does.
-func (m *Member) configSetEvents(t *testing.T, value string) {
+// configSetImportMode sets import-mode as a client's CONFIG SET does.
+func (m *Member) configSetImportMode(t *testing.T, value string) {
 	t.Helper()
-	if err := m.config.Set([]config.Pair{{Name: eventsName, Value: value}}, true); err != nil {
+	if err := m.config.Set([]config.Pair{{Name: importMode, Value: value}}, true); err != nil {
 		t.Error(err)
 	}
 }
@@ -35,7 +33,7 @@ func (m *Member) configSetEvents(t *testing.T, value string) {
 // client's CONFIG SET is in progress, does not overwrite the client's value.
 func TestOlderSettingDoesNotUndoConcurrentConfigSet(t *testing.T) {
 	m := newSettingsMember(t)
-	old := control.Setting{Name: eventsName, Value: "xK", At: 1}
+	old := control.Setting{Name: importMode, Value: "no", At: 1}
 	merged := make(chan struct{})
 	first := true
 	m.config.OnChange(func(_, _ *config.Values) error {
@@ -43,9 +41,7 @@ func TestOlderSettingDoesNotUndoConcurrentConfigSet(t *testing.T) {
 			return nil
 		}
 		first = false
-		m.sharedSettings.mu.Lock()
-		m.sharedSettings.mu.settings = nil // the state before the client's change was recorded
-		m.sharedSettings.mu.Unlock()
+		m.sharedSettings.latest.Store(nil) // the state before the client's change was recorded
 		go func() {
 			defer close(merged)
 			m.mergeSettings([]control.Setting{old})
@@ -56,12 +52,12 @@ func TestOlderSettingDoesNotUndoConcurrentConfigSet(t *testing.T) {
 				break
 			}
 		}
-		m.sharedSettings.set(eventsName, "AKE", 2)
+		m.sharedSettings.set("yes", 2)
 		return nil
-	}, eventsName)
-	m.configSetEvents(t, "AKE")
+	}, importMode)
+	m.configSetImportMode(t, "yes")
 	<-merged
-	if got := m.config.Load().Text(eventsName); got != "AKE" {
+	if got := m.config.Load().Text(importMode); got != "yes" {
 		t.Errorf("the client's value was undone: %q", got)
 	}
 }
@@ -70,18 +66,18 @@ func TestOlderSettingDoesNotUndoConcurrentConfigSet(t *testing.T) {
 // earlier change on another node, and loses to a later one.
 func TestRepeatedConfigSetRenewsTimestamp(t *testing.T) {
 	m := newSettingsMember(t)
-	m.configSetEvents(t, "AKE")
+	m.configSetImportMode(t, "yes")
 	before := m.sharedSettings.list()[0]
-	m.configSetEvents(t, "AKE")
-	m.mergeSettings([]control.Setting{{Name: eventsName, Value: "xK", At: before.At}})
-	if got := m.config.Load().Text(eventsName); got != "AKE" {
+	m.configSetImportMode(t, "yes")
+	m.mergeSettings([]control.Setting{{Name: importMode, Value: "no", At: before.At}})
+	if got := m.config.Load().Text(importMode); got != "yes" {
 		t.Errorf("the client's value was undone: %q", got)
 	}
-	later := control.Setting{Name: eventsName, Value: "xK", At: before.At + 1e9}
+	later := control.Setting{Name: importMode, Value: "no", At: before.At + 1e9}
 	if list := m.mergeSettings([]control.Setting{later}); len(list) != 1 || list[0] != later {
 		t.Errorf("after merging %v, the node reports %v", later, list)
 	}
-	if got := m.config.Load().Text(eventsName); got != "xK" {
+	if got := m.config.Load().Text(importMode); got != "no" {
 		t.Errorf("got %q, want the later value of the other node", got)
 	}
 }

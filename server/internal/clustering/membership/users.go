@@ -36,9 +36,6 @@ func (m *Member) SpreadSettings(ctx context.Context, passwords [][]byte) {
 	if v == nil {
 		return
 	}
-	if v.Level < metadata.SettingsLevel { // some links may lack encryption
-		passwords = nil
-	}
 	silent := m.unresponsiveFilter()
 	var calls sync.WaitGroup
 	for _, n := range v.Metadata.Nodes {

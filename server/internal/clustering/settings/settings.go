@@ -174,12 +174,6 @@ func (m *Manager) catchUp(ctx context.Context) bool {
 	return true
 }
 
-// isStored reports whether the metadata can have shared directives.
-func (m *Manager) isStored() bool {
-	v := m.cluster.View()
-	return v != nil && v.Level >= metadata.SettingsLevel
-}
-
 // acquire takes the turn, unless ctx ends first.
 func (m *Manager) acquire(ctx context.Context) error {
 	select {
@@ -204,15 +198,13 @@ func (m *Manager) storePending(ctx context.Context) error {
 	if m.cluster.View() == nil {
 		return control.ErrNoMetadata
 	}
-	if m.isStored() {
-		if err := m.cluster.ChangeSettings(ctx, metadata.ChangeSettings{Values: m.pending}); err != nil {
-			return err
-		}
-		if err := m.recordEdits(ctx, m.pending); err != nil {
-			return err
-		}
-		m.log.Info("applied this node's changed directives to the cluster", "directives", slices.Sorted(maps.Keys(m.pending)))
+	if err := m.cluster.ChangeSettings(ctx, metadata.ChangeSettings{Values: m.pending}); err != nil {
+		return err
 	}
+	if err := m.recordEdits(ctx, m.pending); err != nil {
+		return err
+	}
+	m.log.Info("applied this node's changed directives to the cluster", "directives", slices.Sorted(maps.Keys(m.pending)))
 	m.pending = nil
 	m.takeLocked()
 	return nil
@@ -230,7 +222,7 @@ func (m *Manager) absent() map[string]string {
 // storeAgreed adds the directives to the metadata that it lacks, if all nodes have the same value.
 func (m *Manager) storeAgreed(ctx context.Context) error {
 	agreed, own := m.absent(), m.cluster.Directives()
-	if len(agreed) == 0 || !m.isStored() {
+	if len(agreed) == 0 || m.cluster.View() == nil {
 		return nil
 	}
 	others, err := m.cluster.OthersDirectives(ctx)
@@ -320,7 +312,7 @@ func (m *Manager) recordLocked() {
 // cluster is updated first, so that nothing takes effect without a quorum. If the local change then fails, it is restored.
 func (m *Manager) Set(pairs []config.Pair, local bool) error {
 	first := slices.IndexFunc(pairs, func(p config.Pair) bool { return config.IsShared(p.Name) })
-	if first < 0 || !m.isStored() {
+	if first < 0 || m.cluster.View() == nil {
 		return m.config.Set(pairs, local)
 	}
 	next, err := m.config.Preview(pairs, local)

@@ -21,7 +21,7 @@ type fakeMetadata struct {
 func (m *fakeMetadata) CatchUp(context.Context) bool { return true }
 
 func (m *fakeMetadata) View() *metadata.View {
-	return &metadata.View{Level: metadata.SettingsLevel, Metadata: &metadata.Cluster{Settings: map[string]string{"maxmemory-policy": m.policy}}}
+	return &metadata.View{Metadata: &metadata.Cluster{Settings: map[string]string{"maxmemory-policy": m.policy}}}
 }
 
 func TestOldCheckpointDoesNotUndoAChange(t *testing.T) {
@@ -69,7 +69,7 @@ func (m *storingMetadata) OthersDirectives(context.Context) ([][]metadata.Direct
 }
 
 func (m *storingMetadata) View() *metadata.View {
-	return &metadata.View{Level: metadata.SettingsLevel, Metadata: &m.md}
+	return &metadata.View{Metadata: &m.md}
 }
 
 func (m *storingMetadata) ChangeSettings(_ context.Context, o metadata.ChangeSettings) error {

@@ -21,7 +21,7 @@ const copyInterval = time.Second
 // CopyDefinitions keeps the metadata's copy of the indexes and feeds current for the shards that this node leads, until ctx ends.
 func (s *Service) CopyDefinitions(ctx context.Context) {
 	for v := range s.node.Meta().Views(ctx, copyInterval) {
-		if v.Level < metadata.DefinitionsLevel || v.Metadata.Source != "" { // a standby's shard is never recovered empty
+		if v.Metadata.Source != "" { // a standby's shard is never recovered empty
 			continue
 		}
 		for _, sh := range s.node.Replicas() {

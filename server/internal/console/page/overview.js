@@ -154,8 +154,8 @@ function Totals({nodes, history, members = []}) {
     </dl>
     ${unseen.length > 0 && html`<p class="quiet">The sums lack the past traffic of ${
       unseen.length > 3 ? `${count(unseen.length)} unresponsive nodes` : unseen.map(n => n.client).join(", ")}.</p>`}
-    ${omitted.length > 0 ? html`<p class="quiet">Charts of the sum need the history of every node. A node has none without an <code>admin-port</code>,
-        or before 0.11.0: ${omitted.map(n => n.node).join(", ")}.</p>`
+    ${omitted.length > 0 ? html`<p class="quiet">Charts of the sum need the history of every node. A node has none without an <code>admin-port</code>:
+        ${omitted.map(n => n.node).join(", ")}.</p>`
       : charts && html`<div class="charts">
         <${Chart} title="Commands per second" times=${charts.times} series=${charts.commands} write=${about} />
         <${HitRate} times=${charts.times} series=${charts.rate} /></div>`}`

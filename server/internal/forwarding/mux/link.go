@@ -75,9 +75,6 @@ func Start(conn net.Conn, opts Options) *Link {
 
 // Open begins a channel. The link must not be closed.
 func (k *Link) Open(r Receiver) *Channel {
-	if k.lastID == 0 {
-		k.sendPing(pingEcho)
-	}
 	for k.lastID++; k.channels[k.lastID] != nil; { // the IDs have wrapped around
 		k.lastID++
 	}

@@ -1,7 +1,6 @@
 package mux
 
-// The channel field of a ping distinguishes a heartbeat, for which it is 0, from a probe and its echo. A dialer also sends an echo
-// before it opens its first channel, because 0.13.0 probes only such peers.
+// The channel field of a ping distinguishes a heartbeat, for which it is 0, from a probe and its echo.
 const (
 	pingProbe = 1
 	pingEcho  = 2

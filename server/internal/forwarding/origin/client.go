@@ -23,9 +23,8 @@ import (
 
 // Link describes the connection from the client's node.
 type Link struct {
-	Addr      net.Addr // the channels of a shared link have the same value
-	Shared    bool     // it is such a channel; otherwise it is a socket, as of the console
-	InCluster bool     // this node runs in cluster mode
+	Addr   net.Addr // the channels of a shared link have the same value
+	Shared bool     // it is such a channel; otherwise it is a socket, as of the console
 }
 
 // Client is a forwarded client. It belongs to one event loop.
@@ -79,10 +78,6 @@ func (c *Client) IsOnOtherMachine() bool {
 
 // NamesShard reports whether the client's node has chosen the shard among several. c may be nil.
 func (c *Client) NamesShard() bool { return c != nil && c.latest.Shard != 0 }
-
-// ReturnsCalls reports whether the client's node places the calls itself. Those that cannot run here then return to that node,
-// and never get MOVED. c may be nil.
-func (c *Client) ReturnsCalls() bool { return c != nil && (!c.link.InCluster || c.latest.InCluster) }
 
 // Adopt turns this node's plan for a request into the one that the client's node has made. part may be nil. Adopt reports false if the
 // request cannot run as it is. One of the two nodes then has outdated metadata, and the other one tries again.

@@ -32,7 +32,7 @@ func traced(t *testing.T) (*Client, *Stream) {
 func TestDirectClient(t *testing.T) {
 	var c *Client
 	_, hasID := c.ID()
-	if c.AwaitsIntroduction() || c.IsOnOtherMachine() || c.NamesShard() || c.ReturnsCalls() || c.IsRefused() || c.IsCovering() ||
+	if c.AwaitsIntroduction() || c.IsOnOtherMachine() || c.NamesShard() || c.IsRefused() || c.IsCovering() ||
 		c.RefusesOn(raftfsm.ErrNotLeader) || c.RequestsReceipt() || hasID || (Census{}).IsSurplus(c) {
 		t.Error("a direct client has a property of a forwarded one")
 	}

@@ -10,9 +10,7 @@ import (
 // Command describes a forwarded client to the leader: its user, address, protocol and so on. A node sends it
 // before the client's first command and after each change. The arguments are name-value pairs. The leader ignores
 // unknown names, so nodes of different releases can forward to each other.
-//
-// The first release accepts only five values, in a fixed order and without names. That form is sent whenever it
-// suffices. The absence of a new field must mean the behavior from before the field existed.
+// The absence of a new field must mean the behavior from before the field existed.
 const Command = "LARDER.CLIENT"
 
 // Introduction is the description of a client that Command carries.
@@ -24,7 +22,6 @@ type Introduction struct {
 	User       string // ACL user name; empty for the default user
 	Limits     string // restrictions on scripts, in the format of rights.ReadLimits; empty if none
 	Importer   bool   // it imports data, which its node has permitted
-	InCluster  bool   // the node runs 0.13.0 in cluster mode, and names the shard; see Client.ReturnsCalls
 	Worker     bool   // it may drain a database that has reached its limit
 	Shard      uint32 // the shard that must run the commands; 0 if the node knows of only one
 
@@ -46,14 +43,8 @@ const (
 func (x *Introduction) Encode() [][]byte {
 	values := [][]byte{[]byte(x.Addr), []byte(x.Name), strconv.AppendInt(nil, int64(x.DB), 10), encodeFlag(x.RESP3), encodeFlag(x.NoTouch)}
 	words := [][]byte{[]byte(Command)}
-	if x.User == "" && x.Limits == "" && !x.Importer && !x.Worker && x.Shard == 0 && x.LocalAddr == "" {
-		return append(words, values...)
-	}
 	for i, name := range introductionFields {
 		words = append(words, []byte(name), values[i])
-	}
-	if x.InCluster {
-		words = append(words, []byte("cluster"), encodeFlag(true))
 	}
 	if x.Worker {
 		words = append(words, []byte("worker"), encodeFlag(true))
@@ -75,7 +66,7 @@ func encodeFlag(on bool) []byte {
 	return []byte("0")
 }
 
-// introductionFields names the fields of the first release, in positional order.
+// introductionFields names the fields that every introduction has. If it has no others, 0.14.0 sends only their values.
 var introductionFields = [...]string{"addr", "name", "db", "resp3", "no-touch"}
 
 // ParseIntroduction parses a Command. It returns false if the command is malformed, which Larder nodes never
@@ -129,8 +120,6 @@ func (x *Introduction) setField(name, value string) bool {
 		x.User = value
 	case "limits":
 		x.Limits = value
-	case "cluster":
-		x.InCluster = value == "1"
 	case "worker":
 		x.Worker = value == "1"
 	case "importer":

@@ -9,7 +9,7 @@ import (
 func TestParseIntroduction(t *testing.T) {
 	want := Introduction{Addr: "10.0.0.1:5", Name: "worker", DB: 7, RESP3: true, NoTouch: true}
 	for _, line := range []string{
-		"LARDER.CLIENT,10.0.0.1:5,worker,7,1,1", // the format of the first release
+		"LARDER.CLIENT,10.0.0.1:5,worker,7,1,1", // the short form of 0.14.0
 		"LARDER.CLIENT,addr,10.0.0.1:5,name,worker,db,7,resp3,1,no-touch,1",
 		"LARDER.CLIENT,of-a-later-release,x,no-touch,1,resp3,1,db,7,name,worker,addr,10.0.0.1:5",
 		strings.Join(text(want.Encode()), ","),
@@ -45,13 +45,13 @@ func words(list ...string) (args [][]byte) {
 	return args
 }
 
-// Nodes of release 0.12.0 send and expect these names.
+// Nodes of the previous release send and expect these names.
 func TestIntroductionKeepsItsFormat(t *testing.T) {
 	x := Introduction{
-		Addr: "a", Name: "n", DB: 1, User: "u", Limits: "l", Importer: true, InCluster: true, Worker: true, Shard: 2,
+		Addr: "a", Name: "n", DB: 1, User: "u", Limits: "l", Importer: true, Worker: true, Shard: 2,
 		LocalAddr: "b", Age: time.Second, Role: Subscriber,
 	}
-	const want = "LARDER.CLIENT addr a name n db 1 resp3 0 no-touch 0 cluster 1 worker 1 shard 2 laddr b age 1000 role P user u limits l importer 1"
+	const want = "LARDER.CLIENT addr a name n db 1 resp3 0 no-touch 0 worker 1 shard 2 laddr b age 1000 role P user u limits l importer 1"
 	if got := strings.Join(text(x.Encode()), " "); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -9,7 +9,7 @@ import (
 // TicketHeader holds the argument of dispatch.TicketCommand. The zero value states that the client expects no reply.
 type TicketHeader struct {
 	Ticket keyspace.Ticket
-	// LastDelivered is the number of the latest ticket of the client whose reply has arrived, or 0. It needs feature level 14.
+	// LastDelivered is the number of the latest ticket of the client whose reply has arrived, or 0.
 	LastDelivered uint64
 }
 

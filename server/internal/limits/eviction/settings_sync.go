@@ -31,11 +31,7 @@ const (
 // directivesOp returns the operation that offers this node's db-config directives.
 func (svc *Settings) directivesOp() metadata.OfferDirectives {
 	o := metadata.OfferDirectives{Node: metadata.NodeID(svc.Node.ID())}
-	md := svc.Node.Metadata()
-	isFinalized := md != nil && md.RedeliversByDefault()
 	for _, d := range svc.Config.Load().DatabaseConfigs {
-		d.NoRedelivery = d.NoRedelivery && isFinalized // the directive counts as changed at the finalization
-		d.NoBackup = d.NoBackup && md != nil && md.RequireNoBackupLevel() == nil
 		o.Directives = append(o.Directives, metadata.DatabaseConfig(d))
 	}
 	return o
@@ -173,22 +169,15 @@ func (svc *Settings) logInAllShards(ctx context.Context, d *metadata.Cluster) er
 // earlier settings. ctx should end after SettingsTimeout.
 func (svc *Settings) Configure(ctx context.Context, db int, s config.DatabaseSettings) error {
 	meta := svc.Node.Meta()
-	v, err := meta.Latest(ctx) // a deposed leader would accept a change that has no effect on its own copy
+	var v *metadata.View
+	_, err := meta.Latest(ctx) // a deposed leader would accept a change that has no effect on its own copy
 	if err == nil {
 		err = svc.syncOnce(ctx) // or the directives or the shards' settings could later undo the change
 	}
-	if err == nil && s.NoBackup != nil && *s.NoBackup { // a leader of the previous release would not know the field
-		err = v.Metadata.RequireNoBackupLevel()
-	}
 	if err == nil {
-		o := metadata.ConfigureDatabase{DB: db, MaxBytes: s.MaxBytes, Policy: s.Policy, Redeliver: s.Redeliver}
-		if v.Metadata.RedeliversByDefault() { // until then, no is the default
-			o.NoRedelivery = s.NoRedelivery
-		}
-		if v.Metadata.RequireNoBackupLevel() == nil {
-			o.NoBackup = s.NoBackup
-		}
-		v, err = meta.Do(ctx, o)
+		v, err = meta.Do(ctx, metadata.ConfigureDatabase{
+			DB: db, MaxBytes: s.MaxBytes, Policy: s.Policy, Redeliver: s.Redeliver, NoRedelivery: s.NoRedelivery, NoBackup: s.NoBackup,
+		})
 	}
 	if err == nil {
 		err = svc.logInAllShards(ctx, v.Metadata)

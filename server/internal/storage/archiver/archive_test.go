@@ -15,7 +15,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
@@ -65,7 +64,7 @@ func (l *replicaLog) append(size int) {
 	e := raft.Log{Index: l.last() + 1, Term: l.term, Type: raft.LogNoop}
 	if size > 0 {
 		e.Type, e.Data = raft.LogCommand, make([]byte, 60+size)
-		e.Data[0] = engine.FeatureLevel
+		e.Data[0] = 1 // the feature level
 		binary.LittleEndian.PutUint64(e.Data[1:], e.Index*1000)
 		binary.LittleEndian.PutUint64(e.Data[50:], e.Index<<8+e.Term)
 	}

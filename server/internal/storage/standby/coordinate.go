@@ -164,7 +164,6 @@ func (s *Service) followDatabases(ctx context.Context, o metadata.FollowDatabase
 	if err != nil || slices.Equal(next.Databases, d.Databases) && next.SplitTransactions == d.SplitTransactions && next.SplitAllTransactions == d.SplitAllTransactions {
 		return nil // during an upgrade, the data follows first
 	}
-	o.SplitAllTransactions = next.SplitAllTransactions // empty while nodes may not know the field
 	_, err = s.node.Meta().Do(ctx, o)
 	return err
 }

@@ -1,6 +1,9 @@
 package backup
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // OpenWithoutBackoff is like Open, but retries failed operations without a delay.
 func OpenWithoutBackoff(ctx context.Context, b Bucket) (*Location, error) { return open(ctx, b, 1) }
@@ -37,4 +40,17 @@ func CreateWithoutBackoff(ctx context.Context, b Bucket) (*Location, error) {
 // PutClockError stores e as a leader below feature level 9 did.
 func (p *Location) PutClockError(ctx context.Context, clusterID string, e *ClockError) error {
 	return p.bucket.put(ctx, e.name(clusterID), []byte{'\n'})
+}
+
+// PruneComplete is PruneCompleteSince without an earlier run.
+func (p *Location) PruneComplete(ctx context.Context, clusterID string, now, before time.Time) error {
+	return p.PruneCompleteSince(ctx, clusterID, time.Time{}, now, before)
+}
+
+// PutCompleteWithUsers stores a complete restore point together with the cluster's users, each as a metadata.User.Line.
+func (p *Location) PutCompleteWithUsers(ctx context.Context, clusterID string, m RestorePoint, users [][]byte) error {
+	if err := p.SetUsers(&m, users); err != nil {
+		return err
+	}
+	return p.PutComplete(ctx, clusterID, m)
 }

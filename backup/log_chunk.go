@@ -311,18 +311,6 @@ func (p *Location) Log(ctx context.Context, clusterID string, shard uint32) ([]L
 	return p.LogFrom(ctx, clusterID, shard, 0)
 }
 
-// HasLog reports whether any part of a shard's log is archived.
-func (p *Location) HasLog(ctx context.Context, clusterID string, shard uint32) (found bool, err error) {
-	err = p.bucket.withRetries(ctx, func() error {
-		for _, err := range p.bucket.List(ctx, archiveDir(clusterID, shard)+"/", "") {
-			found = err == nil
-			return err
-		}
-		return nil
-	})
-	return found, err
-}
-
 // LogFrom is like Log, but lists only the chunks that begin at index first or later.
 func (p *Location) LogFrom(ctx context.Context, clusterID string, shard uint32, first uint64) ([]LogChunk, error) {
 	list, err := p.logRange(ctx, clusterID, shard, first, nil)

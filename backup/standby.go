@@ -105,13 +105,9 @@ func (p *Location) scanComplete(ctx context.Context, clusterID string, since, un
 	})
 }
 
-// PruneComplete deletes complete restore points that are more than a day old: all that precede before, and all but the
+// PruneCompleteSince deletes complete restore points that are more than a day old: all that precede before, and all but the
 // last of each minute among the rest. A minute that the clock has shown twice counts as two. before may be zero.
-func (p *Location) PruneComplete(ctx context.Context, clusterID string, now, before time.Time) error {
-	return p.PruneCompleteSince(ctx, clusterID, time.Time{}, now, before)
-}
-
-// PruneCompleteSince is like PruneComplete, but skips the range that a successful run at lastRun has already thinned.
+// It skips the range that a successful run at lastRun has already thinned.
 func (p *Location) PruneCompleteSince(ctx context.Context, clusterID string, lastRun, now, before time.Time) error {
 	return p.pruneComplete(ctx, clusterID, lastRun, now, before.UnixMilli(), nil)
 }

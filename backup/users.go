@@ -32,14 +32,6 @@ type restorePointTrailer struct {
 // maxUserBytes limits the decompressed size of a restore point's users. It exceeds the limit in the cluster metadata.
 const maxUserBytes = 4 << 20
 
-// PutCompleteWithUsers stores a complete restore point together with the cluster's users, each as a metadata.User.Line.
-func (p *Location) PutCompleteWithUsers(ctx context.Context, clusterID string, m RestorePoint, users [][]byte) error {
-	if err := p.SetUsers(&m, users); err != nil {
-		return err
-	}
-	return p.PutComplete(ctx, clusterID, m)
-}
-
 // SetUsers compresses and encrypts the users that are stored with a restore point, each a metadata.User.Line.
 func (p *Location) SetUsers(m *RestorePoint, users [][]byte) (err error) {
 	var raw []byte

@@ -157,7 +157,7 @@ func (l *pairWorkload) migrate(slots metadata.Range, to uint32) {
 			n.mu.Lock()
 			e := n.replicas[from].engine
 			n.mu.Unlock()
-			g := agent.NewMigrator(agent.MigratorOptions{Metadata: n.meta.Load(), Source: log, Export: e.SlotExport, Seed: e.Keys().Seed, Target: l.log})
+			g := agent.NewMigrator(agent.MigratorOptions{Metadata: n.meta.Load(), Source: log, ExportIn: e.SlotExportIn, Seed: e.Keys().Seed, Target: l.log})
 			ctx, cancel := context.WithTimeout(l.ctx, 5*time.Second)
 			_ = g.Run(ctx, id) // fails if the leader changes
 			cancel()

@@ -119,7 +119,7 @@ func TestOperationsApplyTheBacklogOnlyIfTheyDependOnKeys(t *testing.T) {
 		{"HasForeignKeys", func(ks *keyspace.Keyspace) { ks.HasForeignKeys() }, false},
 		{"LastMigration", func(ks *keyspace.Keyspace) { ks.LastMigration() }, false},
 		{"Len", func(ks *keyspace.Keyspace) { ks.Len(0) }, true},
-		{"ExportSlots", func(ks *keyspace.Keyspace) { ks.ExportSlots(nil).Close() }, true},
+		{"ExportSlots", func(ks *keyspace.Keyspace) { ks.ExportSlotsIn(keyspace.AllDatabases(), nil).Close() }, true},
 		{"NextDigestPosition", func(ks *keyspace.Keyspace) { ks.NextDigestPosition(keyspace.DigestPosition{}) }, true},
 		{"Choose", func(ks *keyspace.Keyspace) { _, _, _ = newVictims(ks).Choose(rule, 1, 1) }, true},
 		{"Hand.Next", func(ks *keyspace.Keyspace) { _, _ = newVictims(ks).NewHand().Next(rule, 0.1, 1, 1) }, true},

@@ -198,7 +198,7 @@ func BenchmarkLoad(b *testing.B) {
 				}
 				for at, more := 0, true; more; {
 					var err error
-					if at, more, err = e.Keys().LoadSome(0, at, func() {}); err != nil {
+					if at, more, err = e.Keys().LoadEvery(0, at, 1, func() {}); err != nil {
 						b.Fatal(err)
 					}
 				}

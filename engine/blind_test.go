@@ -121,7 +121,7 @@ func TestBlindReadsOnALoop(t *testing.T) {
 func TestViewSurvivesBlindWrites(t *testing.T) {
 	e, _ := openCountingValueReads(t)
 	e.setColdKeys()
-	if err := e.Keys().DetachWhole(0, e.clock, 1, nil, func(tx *keyspace.Tx) {
+	if _, err := e.Keys().DetachWith(keyspace.DetachOptions{Whole: true, Now: e.clock, Seed: 1}, func(tx *keyspace.Tx) {
 		e.want("+OK", "SET", "string", "new")
 		e.want(":1", "DEL", "timed")
 		for _, key := range []string{"string", "timed"} {

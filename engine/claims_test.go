@@ -99,7 +99,7 @@ func TestExpirySkipsClaimedDatabases(t *testing.T) {
 		t.Helper()
 		var got []string
 		for range 4 {
-			keys, err := s.Keys().Due(100, 100, 1<<16)
+			keys, err := s.dueKeys(100, 100, 1<<16)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -121,7 +121,7 @@ func TestKeysExpireAfterAReset(t *testing.T) {
 	defer e.close()
 	due := func() (names []string) {
 		for range 3 {
-			keys, err := e.Keys().Due(e.clock, 100, 1<<20)
+			keys, err := e.dueKeys(e.clock, 100, 1<<20)
 			if err != nil {
 				t.Fatal(err)
 			}

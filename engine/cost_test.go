@@ -250,7 +250,7 @@ func TestReadsDuringCheckpointLeaveNothingDirty(t *testing.T) {
 			restarted := openTest(t, fs.CrashClone(vfs.CrashCloneCfg{}))
 			defer restarted.close()
 			restarted.wantSessions(":900")
-			if due, err := restarted.Keys().Due(e.clock+901_000, 1000, 1<<20); len(due) != sessions || err != nil {
+			if due, err := restarted.dueKeys(e.clock+901_000, 1000, 1<<20); len(due) != sessions || err != nil {
 				t.Errorf("%d keys are due at their new time, want %d (%v)", len(due), sessions, err)
 			}
 		})
@@ -266,7 +266,7 @@ func TestNewTTLsSurvive(t *testing.T) {
 		e.want(":1", "EXPIRE", fmt.Sprint("session", i), "900")
 		e.do("SET", fmt.Sprint("garbage", i), randomText(i, 100))
 	}
-	due, err := e.Keys().Due(e.clock+200_000, 1000, 1<<20)
+	due, err := e.dueKeys(e.clock+200_000, 1000, 1<<20)
 	if len(due) > 0 || err != nil {
 		t.Errorf("%d keys are due at their old time (%v)", len(due), err)
 	}

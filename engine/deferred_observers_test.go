@@ -60,7 +60,7 @@ func (w *twins) compareEvents(classes keyspace.Class, run func()) int {
 func (w *twins) expireAll() {
 	w.g.clock += 10_000
 	for idle := 0; idle < 3; idle++ { // a search may begin in the middle of a pass
-		due, err := w.troubled.Keys().Due(w.g.clock, 1000, 2*front.Slots)
+		due, err := w.troubled.dueKeys(w.g.clock, 1000, 2*front.Slots)
 		if err != nil {
 			w.t.Fatal(err)
 		}

@@ -346,7 +346,7 @@ func TestMigrationsDeferNoLookups(t *testing.T) {
 	expect("before a migration", 0, 10)
 	keys.PrepareMigrationStep()
 	expect("before its step", 10, 0)
-	export := keys.ExportSlots([]keyspace.SlotRange{{From: 0, To: 1}})
+	export := keys.ExportSlotsIn(keyspace.AllDatabases(), []keyspace.SlotRange{{From: 0, To: 1}})
 	keys.SetRecencyClock(100)
 	expect("during its export", 20, 0)
 	export.Close()

@@ -83,7 +83,7 @@ func wantDue(e *testEngine, want string) {
 	e.t.Helper()
 	found := map[string]bool{}
 	for range 3 {
-		keys, err := e.Keys().Due(e.clock, 100, 1<<20)
+		keys, err := e.dueKeys(e.clock, 100, 1<<20)
 		if err != nil {
 			e.t.Fatal(err)
 		}

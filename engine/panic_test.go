@@ -32,7 +32,7 @@ func TestPanicInReadFailsTests(t *testing.T) {
 			t.Errorf("recovered %v, want the handler's panic", got)
 		}
 	}()
-	_, _ = e.Keys().Detach(nil, false, 0, e.clock, 0, func(*keyspace.Tx) { panic("a bug") })
+	_, _ = e.Keys().DetachWith(keyspace.DetachOptions{DB: 0, Now: e.clock}, func(*keyspace.Tx) { panic("a bug") })
 }
 
 func TestPanicInLoggedWriteFailsItsEntry(t *testing.T) {

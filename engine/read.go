@@ -172,9 +172,6 @@ func (r *Reader) CollectColdAhead(set *keyspace.ColdSet, cmd *command.Command, d
 // Refusal returns the reason for the last NotOwned outcome.
 func (r *Reader) Refusal() Refusal { return r.refusal }
 
-// Missed returns the keys that the last read did not find. They are collected only if a listener has subscribed to key misses.
-func (r *Reader) Missed() []keyspace.Key { return r.tx.Missed() }
-
 // Bytes returns the size of those of a read's keys that are in memory. It must not be called between Begin and End.
 func (r *Reader) Bytes(cmd *command.Command, db int, args [][]byte) int {
 	r.finder.keys = r.finder.add(r.finder.keys[:0], cmd, db, args)

@@ -2,8 +2,6 @@ package engine
 
 import (
 	"fmt"
-	"strconv"
-	"strings"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -28,25 +26,6 @@ const RefusalCode = "LARDERSLOT"
 // String returns the text of the error reply to a refused command.
 func (r Refusal) String() string {
 	return fmt.Sprintf("%s %d %v", RefusalCode, r.Slot, r.State)
-}
-
-// ParseRefusal parses the text of an error reply. ok is false if the text is not a refusal.
-func ParseRefusal(text string) (r Refusal, ok bool) {
-	rest, ok := strings.CutPrefix(text, RefusalCode+" ")
-	if !ok {
-		return r, false
-	}
-	number, state, _ := strings.Cut(rest, " ")
-	slot, err := strconv.ParseUint(number, 10, 16)
-	if err != nil || slot >= keyspace.SlotCount {
-		return r, false
-	}
-	for s := keyspace.Owned; s <= keyspace.Foreign; s++ {
-		if s.String() == state {
-			return Refusal{Slot: uint16(slot), State: s}, true
-		}
-	}
-	return r, false
 }
 
 // SlotState is SlotStateIn for database 0.
@@ -109,12 +88,7 @@ func (d *keyFinder) refusedBy(o *keyspace.Ownership, cmd *command.Command, db in
 	return r, false
 }
 
-// SlotExport starts an export of slots, which produces the input for LARDER.IMPORT on another shard.
-func (e *Engine) SlotExport(ranges []keyspace.SlotRange) *keyspace.SlotExport {
-	return e.keys.ExportSlots(ranges)
-}
-
-// SlotExportIn is SlotExport for some databases.
+// SlotExportIn starts an export of the slots of some databases, which produces the input for LARDER.IMPORT on another shard.
 func (e *Engine) SlotExportIn(databases keyspace.DatabaseSet, ranges []keyspace.SlotRange) *keyspace.SlotExport {
 	return e.keys.ExportSlotsIn(databases, ranges)
 }

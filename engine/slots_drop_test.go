@@ -91,7 +91,7 @@ func TestDropByRanges(t *testing.T) {
 			t.Errorf("%s: the digests are %x and %x", when, x, y)
 		}
 		compareRanges(t, warm.Keys(), cold.Keys(), when)
-		if err := cold.Keys().DetachWhole(0, 1, 0, nil, func(tx *keyspace.Tx) {
+		if _, err := cold.Keys().DetachWith(keyspace.DetachOptions{Whole: true, Now: 1, Seed: 0}, func(tx *keyspace.Tx) {
 			if _, found := tx.Get(0, []byte("timed200")); found {
 				t.Errorf("%s: a view has a dropped key", when)
 			}

@@ -715,7 +715,7 @@ func (w *twins) trouble() string {
 
 // expire makes the troubled twin search for expired keys, as a leader does.
 func (w *twins) expire() {
-	if _, err := w.troubled.Keys().Due(w.g.clock, 50, 20); err != nil {
+	if _, err := w.troubled.dueKeys(w.g.clock, 50, 20); err != nil {
 		w.t.Fatal(err)
 	}
 }

@@ -461,7 +461,7 @@ func TestKeysOfAnUndoneScriptStillExpire(t *testing.T) {
 		e.saveAll()
 		e.logged(limitedScript("redis.call(" + change + ") " + endlessLoop))
 		e.saveAll()
-		if due, err := e.Keys().Due(e.clock+6000, 10, 2*keyspace.SlotCount); len(due) != 1 || err != nil {
+		if due, err := e.dueKeys(e.clock+6000, 10, 2*keyspace.SlotCount); len(due) != 1 || err != nil {
 			t.Errorf("after %s: %d keys are due, with the error %v; want 1", change, len(due), err)
 		}
 	}

@@ -26,16 +26,6 @@ type Remains struct {
 	Servers []raft.Server
 }
 
-// Voters returns the number of voters in the latest configuration.
-func (r *Remains) Voters() (n int) {
-	for _, s := range r.Servers {
-		if s.Suffrage == raft.Voter {
-			n++
-		}
-	}
-	return n
-}
-
 // IsSoleVoter reports whether the given replica is a voter and the only member.
 func (r *Remains) IsSoleVoter(id raft.ServerID) bool {
 	return len(r.Servers) == 1 && r.Servers[0].ID == id && r.Servers[0].Suffrage == raft.Voter

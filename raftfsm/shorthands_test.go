@@ -1,5 +1,7 @@
 package raftfsm
 
+import "github.com/hashicorp/raft"
+
 import (
 	"math"
 )
@@ -12,3 +14,16 @@ func (g *Group) MaxInFlight() int { return g.opts.MaxInFlight }
 // CutLog removes the entries below the last checkpoint that need not be retained. Every checkpoint does this too.
 // Calling it for an idle shard also lets the log copy the retained entries forward, so that old files can be deleted.
 func (g *Group) CutLog() error { return g.CutLogTo(math.MaxInt64) }
+
+// Voters returns the number of voters in the latest configuration.
+func (r *Remains) Voters() (n int) {
+	for _, s := range r.Servers {
+		if s.Suffrage == raft.Voter {
+			n++
+		}
+	}
+	return n
+}
+
+// Group returns the given group's part of the store. Call it once each time the group is opened.
+func (m *MemoryStable) Group(id uint32) raft.StableStore { return newGroupStable(m, id) }

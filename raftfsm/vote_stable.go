@@ -189,9 +189,6 @@ func NewMemoryStable() *MemoryStable {
 	return m
 }
 
-// Group returns the given group's part of the store. Call it once each time the group is opened.
-func (m *MemoryStable) Group(id uint32) raft.StableStore { return newGroupStable(m, id) }
-
 func (m *MemoryStable) get(key []byte) ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

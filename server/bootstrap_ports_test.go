@@ -45,7 +45,7 @@ func TestBootstrapWarnsIfClusterPortHidesTheOtherNodes(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), servertest.Timeout)
 	defer cancel()
 	log := slog.New(slog.NewTextHandler(cancelOnText{"must not set cluster-port", cancel}, nil))
-	if _, err := Start(ctx, c, log); err == nil || ctx.Err() != context.Canceled {
+	if _, err := StartWith(ctx, c, log, Options{}); err == nil || ctx.Err() != context.Canceled {
 		t.Errorf("the start ended with %v, before any warning", err)
 	}
 }
@@ -55,7 +55,7 @@ func TestBootstrapFailsIfItCanOnlyFindItself(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), servertest.Timeout)
 	defer cancel()
 	const want = "Leave cluster-port unset"
-	if _, err := Start(ctx, sharedHostConfig(t, "127.0.0.1"), slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), want) {
+	if _, err := StartWith(ctx, sharedHostConfig(t, "127.0.0.1"), slog.New(slog.DiscardHandler), Options{}); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("the start ended with %v, want an error with %q", err, want)
 	}
 }

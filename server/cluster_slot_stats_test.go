@@ -116,8 +116,8 @@ func TestSlotReportHasTheLoadOfEachSlot(t *testing.T) {
 			return false
 		}
 		read, written := r.Loads[0], r.Loads[1]
-		if read.Slot != 3300 || read.Tag != "b" || read.Writes != 0 || written.Slot != 15495 || written.Reads != 0 || len(r.Bytes) != 1 {
-			t.Fatalf("the report is %+v, want reads of slot 3300, and writes and data in slot 15495", r)
+		if read.Slot != 3300 || read.Tag != "b" || read.Writes != 0 || written.Slot != 15495 || written.Reads != 0 {
+			t.Fatalf("the report is %+v, want reads of slot 3300, and writes of slot 15495", r)
 		}
 		return true
 	})

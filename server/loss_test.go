@@ -36,7 +36,7 @@ func TestPowerLossWarningOfSingleNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	var logged bytes.Buffer
-	n, err := node.Open(context.Background(), c, slog.New(slog.NewTextHandler(&logged, nil)), func(err error) { t.Error(err) })
+	n, err := node.OpenWith(context.Background(), c, slog.New(slog.NewTextHandler(&logged, nil)), func(err error) { t.Error(err) }, node.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,8 @@ func flushDuringRead(t *testing.T, policy, maxmemory string, check func(*servert
 	for i := range 300 {
 		c.Must(fmt.Sprintf("SET %d %010000d", i, i), "+OK\r\n")
 	}
-	if err := sh.Engine.Keys().DetachWhole(0, sh.Group.Now(), 0, func() error { return nil }, func(*keyspace.Tx) {
+	whole := keyspace.DetachOptions{Whole: true, Now: sh.Group.Now(), Stop: func() error { return nil }}
+	if _, err := sh.Engine.Keys().DetachWith(whole, func(*keyspace.Tx) {
 		c.Must("FLUSHALL", "+OK\r\n")
 		c.Must("CONFIG SET maxmemory "+maxmemory, "+OK\r\n")
 		if check(c); !sh.Engine.Keys().Freeing() {

@@ -294,7 +294,7 @@ func TestScriptsLogWhereTheyRun(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if servers[i], err = Start(t.Context(), c, slog.New(slog.NewTextHandler(&logs[i], nil))); err != nil {
+		if servers[i], err = StartWith(t.Context(), c, slog.New(slog.NewTextHandler(&logs[i], nil)), Options{}); err != nil {
 			t.Fatal(err)
 		}
 	}

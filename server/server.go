@@ -41,9 +41,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/internal/embedded"
 	"github.com/larder-db/larder/internal/httpserver"
@@ -105,6 +102,7 @@ type stopRequest struct {
 
 // Options holds the server's settings that are not configuration directives.
 type Options struct {
+	node.Hooks
 	// Successor creates the importer that replicates from another server for REPLICAOF. If nil, REPLICAOF is rejected.
 	Successor func(srv *Server) session.Successor
 	// ImportFile loads a file of redis-server through Server.Dial, before the client ports open. If it is nil, a first start with such
@@ -112,50 +110,18 @@ type Options struct {
 	ImportFile func(srv *Server, path string) error
 	// Network carries all client and peer connections. Nil means the system's network.
 	Network transport.Network
-	// Files is the file system for the log and the stores. Nil means the system's file system.
-	Files vfs.FS
 	// Exit terminates the process with the given status after a fatal error. The default is os.Exit. If it returns, it
 	// must ensure that no later action of the server is externally visible.
 	Exit func(status int)
-	// Late, if set, is called at points where a busy CPU or a slow disk could delay the server, and may sleep. It is
-	// for simulations.
-	Late func(point node.Point)
-	// Paused, if set, makes logged commands pause at every safe point, and is called there. It may sleep. It is for simulations.
-	Paused func()
-	// ResolvesLookups is node.Options.ResolvesLookups. It is for simulations.
-	ResolvesLookups func() bool
-	// LeaseClock replaces the system's clock for lease reads. It is for simulations.
-	LeaseClock func() time.Duration
 	// TokenClock replaces the system's clock for the expiry of tokens. It is for tests.
 	TokenClock func() time.Time
 	// SpareProcessors runs Server.SpareProcessors in the background, and stops it before the node closes.
 	SpareProcessors bool
-	// OneOfMany indicates that the process runs other servers too, as in tests. The server then forces no garbage
-	// collections, which would scan the memory of all servers, keeps no disk reserve, and reserves 16 GB of address
-	// space per shard.
-	OneOfMany bool
-	// Embedded is for package lardertest. It implies OneOfMany.
-	Embedded *embedded.Process
-	// SmallFiles makes the stores use value files of a few KiB, for nearly all values. It is for simulations.
-	SmallFiles bool
-	// WrapBucket, if set, wraps the buckets of backup-to and follow-from. It is for simulations.
-	WrapBucket func(backup.Bucket) backup.Bucket
-	// FeatureLevel, if set, replaces the feature level that the node announces. It is for simulations of upgrades.
-	FeatureLevel int
-	// ClockError is added to the machine's clock from the start. It is for simulations.
-	ClockError time.Duration
-	// BootID, if set, replaces the ID of the machine's current boot. It is for simulations of power failures.
-	BootID string
 	// SkipFairness keeps the batching of a pipeline independent of real time. It is for tests that count costs.
 	SkipFairness bool
 }
 
-// Start opens the data directory and starts listening. The server runs until Wait returns.
-func Start(ctx context.Context, c *config.Config, log *slog.Logger) (*Server, error) {
-	return StartWith(ctx, c, log, Options{})
-}
-
-// StartWith is Start with options.
+// StartWith opens the data directory and starts listening. The server runs until Wait returns.
 func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Options) (_ *Server, err error) {
 	log = HideUserData(log, c)
 	defer func() { err = hideUserDataIn(err, c) }()
@@ -189,10 +155,10 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 			srv.host.Tokens.Close()
 		}
 	}()
-	options := node.Options{Network: peerNetwork(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, Paused: o.Paused, LeaseClock: o.LeaseClock,
-		OneOfMany: o.OneOfMany || o.Embedded != nil, Embedded: o.Embedded, SmallFiles: o.SmallFiles, WrapBucket: o.WrapBucket, OpensPortsLater: true}
-	options.ResolvesLookups = o.ResolvesLookups
-	options.Debug, options.FeatureLevel, options.ClockError, options.BootID = srv.debugHandler(), o.FeatureLevel, o.ClockError, o.BootID
+	o.OneOfMany = o.OneOfMany || o.Embedded != nil
+	options := node.Options{
+		Hooks: o.Hooks, Network: peerNetwork(o.Network), Restore: recovery.Together, OpensPortsLater: true, Debug: srv.debugHandler(),
+	}
 	if err := recovery.First(ctx, c, options, log); err != nil {
 		return nil, err
 	}

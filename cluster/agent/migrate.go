@@ -38,11 +38,9 @@ type MigrationMetadata interface {
 // MigratorOptions holds the dependencies and settings of a Migrator.
 type MigratorOptions struct {
 	Metadata MigrationMetadata
-	// Source is the log of the source shard, which this node leads. Export and Seed come from its engine.
-	Source control.ShardLog
-	Export func(ranges []keyspace.SlotRange) *keyspace.SlotExport
-	Seed   func() uint64
-	// ExportIn replaces Export if it is set. Migrations that name databases need it.
+	// Source is the log of the source shard, which this node leads. Seed and ExportIn come from its engine.
+	Source   control.ShardLog
+	Seed     func() uint64
 	ExportIn func(databases metadata.DatabaseSet, ranges []keyspace.SlotRange) *keyspace.SlotExport
 	// Settings returns the settings of databases in the source's log. It may be nil if no shard has OmitsKeys.
 	Settings func() keyspace.DatabaseSettings
@@ -236,14 +234,7 @@ func (r *migrationRun) copyRecords(ctx context.Context) (x *keyspace.SlotExport,
 		return nil, err
 	}
 	r.importSeq, r.pendingRemovals = 0, 0
-	switch o := &r.migrator.opts; {
-	case o.ExportIn != nil:
-		x = o.ExportIn(r.m.Databases.OrAll(), r.ranges)
-	case r.m.Databases.IsZero():
-		x = o.Export(r.ranges)
-	default:
-		return nil, errors.New("a migration of databases needs MigratorOptions.ExportIn")
-	}
+	x = r.migrator.opts.ExportIn(r.m.Databases.OrAll(), r.ranges)
 	x.ShiftTimes(shift)
 	defer func() {
 		if err = cmp.Or(err, r.awaitBatch()); err != nil {

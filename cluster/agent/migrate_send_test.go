@@ -42,7 +42,7 @@ func TestMigrationReadsWhileAnEntryIsInFlight(t *testing.T) {
 		target, overlaps := &slowLog{shard: m.shards[1], importsLeft: 1}, 0
 		run := func() error {
 			return NewMigrator(MigratorOptions{
-				Metadata: m, Source: m.shards[0], Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
+				Metadata: m, Source: m.shards[0], ExportIn: m.shards[0].e.SlotExportIn, Seed: m.shards[0].e.Keys().Seed,
 				Target: func(uint32) control.ShardLog { return target }, Part: 120, Entry: 400, Few: 4, ReadAhead: true,
 				Pace: func() {
 					synctest.Wait()
@@ -67,7 +67,7 @@ func TestMigrationSendsAllEntriesOfAReadDuringTheNextOne(t *testing.T) {
 		m := newMigrationFixture(t)
 		target, maxEntries := &slowLog{shard: m.shards[1], importsLeft: 10_000}, 0
 		err := NewMigrator(MigratorOptions{
-			Metadata: m, Source: m.shards[0], Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
+			Metadata: m, Source: m.shards[0], ExportIn: m.shards[0].e.SlotExportIn, Seed: m.shards[0].e.Keys().Seed,
 			Target: func(uint32) control.ShardLog { return target }, Part: 20, Entry: 60, Few: 4, ReadAhead: true,
 			Pace: func() {
 				synctest.Wait()

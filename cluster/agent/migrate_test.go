@@ -117,7 +117,7 @@ func (m *migrationFixture) writeOnce() {
 		r := s.apply(clustertest.Args("INCR", "counter"+strconv.Itoa(i)), clustertest.Args("SADD", "{counter"+strconv.Itoa(i%8)+"}set", strconv.Itoa(m.next)))
 		if r[0].Error == "" {
 			ran++
-		} else if _, refused := engine.ParseRefusal(r[0].Error); !refused {
+		} else if !strings.HasPrefix(r[0].Error, engine.RefusalCode) {
 			m.t.Fatal(r[0].Error)
 		}
 	}
@@ -221,7 +221,7 @@ func (m *migrationFixture) runMigratorWith(d MigrationMetadata) error {
 	defer cancel(nil)
 	m.crash = cancel
 	g := NewMigrator(MigratorOptions{
-		Metadata: d, Source: m.shards[0], Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
+		Metadata: d, Source: m.shards[0], ExportIn: m.shards[0].e.SlotExportIn, Seed: m.shards[0].e.Keys().Seed,
 		Target: func(uint32) control.ShardLog { return m.shards[1] }, Part: 120, Entry: 400, Few: 4,
 	})
 	return g.Run(ctx, m.d.Migrations[0].ID)
@@ -343,7 +343,7 @@ func TestMigrationRetriesSealAfterLargeDeletion(t *testing.T) {
 	defer cancel(nil)
 	m.crash = cancel
 	g := NewMigrator(MigratorOptions{
-		Metadata: m, Source: source, Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
+		Metadata: m, Source: source, ExportIn: m.shards[0].e.SlotExportIn, Seed: m.shards[0].e.Keys().Seed,
 		Target: func(uint32) control.ShardLog { return target },
 	})
 	if err := g.Run(ctx, m.d.Migrations[0].ID); err != nil {
@@ -473,7 +473,7 @@ func TestMigrationWaitsForABusyTarget(t *testing.T) {
 	id := m.d.Migrations[0].ID
 	target := &busyLog{fixtureShard: m.shards[1]}
 	g := NewMigrator(MigratorOptions{
-		Metadata: m, Source: m.shards[0], Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
+		Metadata: m, Source: m.shards[0], ExportIn: m.shards[0].e.SlotExportIn, Seed: m.shards[0].e.Keys().Seed,
 		Target: func(uint32) control.ShardLog { return target },
 	})
 	run := func(busy func(args [][]byte) bool) error {
@@ -576,7 +576,7 @@ func TestMigrationFreezesOnlyWithSmallBacklog(t *testing.T) {
 	defer cancel(nil)
 	m.crash = cancel
 	g := NewMigrator(MigratorOptions{
-		Metadata: m, Source: &freezeNotifier{source, target}, Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
+		Metadata: m, Source: &freezeNotifier{source, target}, ExportIn: m.shards[0].e.SlotExportIn, Seed: m.shards[0].e.Keys().Seed,
 		Target: func(uint32) control.ShardLog { return target }, Little: 100 << 10,
 	})
 	if err := g.Run(ctx, m.d.Migrations[0].ID); err != nil {

@@ -185,7 +185,7 @@ func (o *oracle) Table(file string) {
 func (o *oracle) Flush() {
 	o.Theirs("FLUSHALL")
 	o.space.write(o.now(), 0, func(tx *keyspace.Tx) {
-		for db := range tx.Databases() {
+		for db := range keyspace.Databases {
 			tx.Flush(db)
 		}
 	})

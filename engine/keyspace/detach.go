@@ -92,12 +92,7 @@ func (ks *Keyspace) detach(o DetachOptions, run func(tx *Tx)) (due bool, err err
 	return tx.due && !past, tx.err
 }
 
-// Detach is DetachWith for the given keys or, if all is set, for the key names of database db.
-func (ks *Keyspace) Detach(keys []Key, all bool, db int, now int64, seed uint64, run func(tx *Tx)) (due bool, err error) {
-	return ks.DetachWith(DetachOptions{Keys: keys, ListsKeys: all, DB: db, Now: now, Seed: seed}, run)
-}
-
-// DetachPast is Detach with DetachOptions.Past.
+// DetachPast is DetachWith with DetachOptions.Past.
 func (ks *Keyspace) DetachPast(keys []Key, all bool, db int, now int64, seed uint64, run func(tx *Tx)) (err error) {
 	_, err = ks.DetachWith(DetachOptions{Keys: keys, ListsKeys: all, Past: true, DB: db, Now: now, Seed: seed}, run)
 	return err

@@ -87,7 +87,7 @@ type residentSum struct {
 }
 
 // sumStored sets the sum from the record at the iterator, and returns the record's size.
-func (s *residentSum) sumStored(it *store.UncachedIter) (size int, err error) {
+func (s *residentSum) sumStored(it *store.Iter) (size int, err error) {
 	record, err := it.Value()
 	if err != nil {
 		return 0, err
@@ -184,9 +184,11 @@ func (c *RangeCapture) Digest() (d RangeDigest, err error) {
 	if c.end.Slot >= front.Slots {
 		d.End = DigestPosition{Space: c.from.Space + 1}
 	}
-	var it *store.UncachedIter
+	var it *store.Iter
 	if c.view != nil {
-		it = c.view.UncachedIter(store.InNamespace(c.start.Namespace).From(c.start))
+		if it, err = c.view.UncachedIter(store.InNamespace(c.start.Namespace).From(c.start)); err != nil {
+			return d, err
+		}
 		defer func() { err = errors.Join(err, it.Close()) }()
 	}
 	end, last := store.Position{Namespace: c.end.Space, Slot: c.end.Slot, Hash: c.end.Hash}, c.start

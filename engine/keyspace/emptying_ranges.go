@@ -162,7 +162,7 @@ func (tx *Tx) firstHash(sp *front.Space, slot uint16) uint64 {
 func (tx *Tx) dropKeyRange(used usedSpace, r positionRange) {
 	ks, sp, slots := tx.ks, used.Space, used.slots
 	if !ks.completeBetween(sp, front.Position{Slot: r.from.Slot}, front.Position{Slot: r.to.Slot, Hash: r.to.Hash}) {
-		if err := ks.forgetColdKeysLocked(sp, r); err != nil {
+		if err := tx.forgetColdKeys(sp, r); err != nil {
 			tx.fail(err)
 			return
 		}
@@ -172,16 +172,12 @@ func (tx *Tx) dropKeyRange(used usedSpace, r positionRange) {
 			ks.abandonNodesLocked(l)
 		}
 	}
-	for slot := r.from.Slot; slot < r.to.Slot; slot++ {
-		ks.front.DropEntries(sp, slot, 1<<cursorHashBits, abandon)
-	}
-	if r.to.Hash > 0 {
-		ks.front.DropEntries(sp, r.to.Slot, r.to.Hash, abandon)
-	}
+	tx.removeEntries(sp, r, abandon)
 }
 
-// forgetColdKeysLocked subtracts the cold keys of a range from the counts. It loads the roots of large collections instead.
-func (ks *Keyspace) forgetColdKeysLocked(sp *front.Space, r positionRange) (err error) {
+// forgetColdKeys subtracts the cold keys of a range from the counts. It loads the roots of large collections instead.
+func (tx *Tx) forgetColdKeys(sp *front.Space, r positionRange) (err error) {
+	ks := tx.ks
 	view, err := ks.store.View()
 	if err != nil {
 		return err
@@ -199,7 +195,7 @@ func (ks *Keyspace) forgetColdKeysLocked(sp *front.Space, r positionRange) (err 
 		case it.Enc == value.Large:
 			roots = append(roots, front.Loc{Slot: p.Slot, Hash: p.Hash, Key: bytes.Clone(key)})
 		default:
-			ks.front.ForgetCold(&l, it, size)
+			tx.removeColdKey(&l, it, size)
 		}
 		return err
 	}

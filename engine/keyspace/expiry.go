@@ -7,12 +7,6 @@ import (
 	"github.com/larder-db/larder/engine/front"
 )
 
-// Due is FindExpired without pacing.
-func (ks *Keyspace) Due(now int64, limit, segments int) (keys []Key, err error) {
-	keys, _, err = ks.FindExpired(now, limit, segments, func() {})
-	return keys, err
-}
-
 // FindExpired returns about limit keys that have expired at now, or that have expired fields or notes. It searches the
 // store's expiry index, and the given number of front segments per database. The leader then proposes their deletion by
 // name. more reports that the next call should follow at once. pace is called between bounded steps. Calls must not

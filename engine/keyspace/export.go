@@ -99,11 +99,6 @@ const (
 	maxChangesBytes  = 4 << 20  // per call of Changes; a single record may exceed it
 )
 
-// ExportSlots is ExportSlotsIn for all databases.
-func (ks *Keyspace) ExportSlots(ranges []SlotRange) *SlotExport {
-	return ks.ExportSlotsIn(AllDatabases(), ranges)
-}
-
 // ExportSlotsIn starts an export of the given slots of some databases, and begins to track changes to them.
 func (ks *Keyspace) ExportSlotsIn(databases DatabaseSet, ranges []SlotRange) *SlotExport {
 	x := &SlotExport{ks: ks, databases: databases, changedKeys: map[string]struct{}{}, changedNodes: map[exportedNode]struct{}{}, dead: map[collectionID]struct{}{}, numbers: map[slotNumber]uint64{}}

@@ -239,9 +239,7 @@ func (tx *Tx) flushExceptFeeds(db int) {
 		for _, key := range streams {
 			tx.copyStream(old, fresh, key)
 		}
-		ks.front.DropSpace(old)
-		ks.directories.Clear()
-		ks.mu.dbs[db], ks.mu.droppedSpaces = fresh, append(ks.mu.droppedSpaces, old.Number)
+		tx.replaceSpace(db, fresh)
 		for _, f := range tx.Feeds().list() {
 			if f.DB == db && f.active != "" {
 				tx.recordSlots(f, "flush", tx.ownedRanges(db), nil)

@@ -30,12 +30,6 @@ type fullView struct {
 	reportsDue bool   // an expired key makes the transaction Due, in addition to being absent
 }
 
-// DetachWhole is DetachWith with DetachOptions.Whole.
-func (ks *Keyspace) DetachWhole(db int, now int64, seed uint64, stop func() error, run func(tx *Tx)) (err error) {
-	_, err = ks.DetachWith(DetachOptions{Whole: true, DB: db, Now: now, Seed: seed, Stop: stop}, run)
-	return err
-}
-
 // newFullView returns a snapshot of all databases, which the caller must close. See fullView for reportsDue.
 func (ks *Keyspace) newFullView(reportsDue bool) (*fullView, error) {
 	ks.applyWholeBacklog()

@@ -309,8 +309,8 @@ func TestHotRecordsOfReplacedStateAreNotInserted(t *testing.T) {
 	entry := hotEntry{part: uint32(Slot([]byte("k"))), Position: store.Position{Slot: Slot([]byte("k")), Hash: h.hash([]byte("k"))}}
 	missing, _ := h.touchHot([]hotEntry{entry}, 5)
 	var read hotRecords
-	if err := h.store.KeysAt([]store.Position{missing[0].Position}, func(i int, key, record []byte) error {
-		read.add(i, key, record)
+	if err := h.store.GetBatch([]store.Lookup{{Position: missing[0].Position, Key: []byte("k")}}, func(i int, record []byte) error {
+		read.add(i, []byte("k"), record)
 		return nil
 	}); err != nil || len(read.ends) != 1 {
 		t.Fatalf("read %d records (%v), want 1", len(read.ends), err)

@@ -78,7 +78,7 @@ func (ks *Keyspace) Fits(before bool) bool {
 }
 
 // SetWhole sets whether all data should stay in memory. If so, clean entries are dropped only well above the budget
-// (see softLimit), and the caller loads cold data with LoadSome.
+// (see softLimit), and the caller loads cold data with LoadEvery.
 func (ks *Keyspace) SetWhole(on bool) { ks.memory.allInMemory.Store(on) }
 
 // Used returns the memory used by the front's data and the directories, in bytes. It excludes memory that the next
@@ -150,19 +150,13 @@ func (ks *Keyspace) sumValues(keys []Key, cold int64, extra func(Entry) int64) (
 // Freeing reports whether the memory of flushed databases or deleted large collections remains to be freed.
 func (ks *Keyspace) Freeing() bool { return ks.memory.freeing.Load() }
 
-// loadStep is the number of keys that LoadSome inserts per acquisition of the exclusive lock.
+// loadStep is the number of keys that LoadEvery inserts per acquisition of the exclusive lock.
 const loadStep = 256
 
-// LoadSome loads the next incomplete slot of database db, starting at the cursor from. The cursor starts at 0 and
-// covers the slots of the keys, then those of the nodes, and then those of the notes. It returns the next cursor; ok is
-// false at the end. pace is called between steps. If a slot's epoch changes during the load, its remaining keys stay
-// cold.
-func (ks *Keyspace) LoadSome(db, from int, pace func()) (next int, ok bool, err error) {
-	return ks.LoadEvery(db, from, 1, pace)
-}
-
-// LoadEvery is like LoadSome, but visits only every step-th slot, so that step loaders starting at 0, 1 and so on can
-// share the work.
+// LoadEvery loads the next incomplete slot of database db, starting at the cursor from. The cursor covers the slots of the keys,
+// then those of the nodes, and then those of the notes. It visits every step-th one, so that step loaders starting at 0, 1 and
+// so on can share the work. It returns the next cursor; ok is false at the end. pace is called between steps. If a slot's epoch
+// changes during the load, its remaining keys stay cold.
 func (ks *Keyspace) LoadEvery(db, from, step int, pace func()) (next int, ok bool, err error) {
 	ks.applyWholeBacklog()
 	ks.mu.RLock()

@@ -20,9 +20,6 @@ type StateSummary struct {
 	scripts *keptScripts
 }
 
-// State returns the state of a slot of database 0.
-func (s *StateSummary) State(slot uint16) SlotState { return s.slots.Of(0).State(slot) }
-
 // Ownership returns the slot tables of all databases.
 func (s *StateSummary) Ownership() *Ownership { return s.slots }
 

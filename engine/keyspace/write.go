@@ -11,7 +11,8 @@ import (
 // exports, observers, listeners and a salvage, so a mutator only states what kind of change it makes. testdata/hooks.txt lists the result.
 //
 // A collection begins when it is opened, and ends each change of its root or of a node. Notes, imports and relocations are not changes
-// that clients see, and pass neither begin nor end.
+// that clients see, and pass neither begin nor end. Nor do flushes, swaps and emptied slots, which visit no keys: they change whole
+// namespaces or ranges with the functions at the end, and their callers send one notification for all keys.
 
 // writeKind is what a mutator may do to its key.
 type writeKind uint8
@@ -133,4 +134,44 @@ func (tx *Tx) setEntryExpire(l *front.Loc, at int64, onlyTTL bool) {
 func (tx *Tx) setHeadExpire(l *front.Loc, current front.Item, at int64, use uint32) {
 	tx.beforeWrite()
 	tx.succeeded(tx.ks.front.SetColdExpire(l, current, at, use))
+}
+
+// removeColdKey removes the cold key at l without a tombstone. Its range must be added to rangeDrops.
+func (tx *Tx) removeColdKey(l *front.Loc, head front.Item, size int) {
+	tx.beforeWrite()
+	tx.ks.front.ForgetCold(l, head, size)
+}
+
+// removeEntries is removeColdKey for the entries of a range that begins with a slot's first key. It calls visit before it removes one.
+func (tx *Tx) removeEntries(sp *front.Space, r positionRange, visit func(*front.Loc)) {
+	tx.beforeWrite()
+	for slot := r.from.Slot; slot < r.to.Slot; slot++ {
+		tx.ks.front.DropEntries(sp, slot, 1<<cursorHashBits, visit)
+	}
+	if r.to.Hash > 0 {
+		tx.ks.front.DropEntries(sp, r.to.Slot, r.to.Hash, visit)
+	}
+}
+
+// replaceSpace drops a database's namespace, and gives it another.
+func (tx *Tx) replaceSpace(db int, next *front.Space) {
+	tx.beforeWrite()
+	ks, old := tx.ks, tx.ks.mu.dbs[db]
+	ks.front.DropSpace(old)
+	ks.directories.Clear()
+	ks.mu.dbs[db], ks.mu.droppedSpaces = next, append(ks.mu.droppedSpaces, old.Number)
+}
+
+// emptySpace gives a database a new namespace. An empty database keeps its own, which makes FLUSHALL cheap for unused databases.
+func (tx *Tx) emptySpace(db int) {
+	if tx.ks.mu.dbs[db].Len() > 0 {
+		tx.replaceSpace(db, tx.ks.newSpace())
+	}
+}
+
+// swapSpaces exchanges the namespaces of two databases.
+func (tx *Tx) swapSpaces(a, b int) {
+	tx.beforeWrite()
+	dbs := &tx.ks.mu.dbs
+	dbs[a], dbs[b] = dbs[b], dbs[a]
 }

@@ -152,7 +152,7 @@ func TestHooksOfMutators(t *testing.T) {
 }
 
 func TestOnlyOneFileChangesTheFront(t *testing.T) {
-	change := regexp.MustCompile(`\b(front|f)\.(Put|OverwriteUnread|Remove|RemoveStored|Grow|SetExpire|SetColdExpire)\(`)
+	change := regexp.MustCompile(`\b(front|f)\.(Put|OverwriteUnread|Remove|RemoveStored|Grow|SetExpire|SetColdExpire|ForgetCold|DropEntries|DropSpace)\(`)
 	names, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)

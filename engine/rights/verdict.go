@@ -96,17 +96,6 @@ func (r *Rights) Check(c *Command, call *Call) (denied Denial, at int) {
 	return denied, at
 }
 
-// AllowsKey reports whether a command with one key and no channels is allowed. It ignores databases.
-func (r *Rights) AllowsKey(c *Command, key []byte, access Access) bool {
-	budget := maxComparisons
-	for _, s := range r.selectors {
-		if s.allowed.has(c.id) && s.allowsKey(key, access, &budget) {
-			return true
-		}
-	}
-	return false
-}
-
 // allowsCommand reports whether the selector allows a command, regardless of its keys.
 func (s *Selector) allowsCommand(c *Command, args [][]byte) bool {
 	if c.Free || s.allowed.has(c.id) {

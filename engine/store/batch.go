@@ -13,14 +13,6 @@ type Lookup struct {
 	Key      []byte
 }
 
-// Compare orders lookups as the store orders records; it returns -1, 0 or +1.
-func (l Lookup) Compare(other Lookup) int {
-	if c := l.Position.Compare(other.Position); c != 0 {
-		return c
-	}
-	return bytes.Compare(l.Key, other.Key)
-}
-
 // GetBatch looks up several keys, and calls fn with the index and the value of each key that exists. The calls come
 // in any order, and the value is valid only during the call. The first error, of a read or of fn, ends the batch and is returned. With a
 // location cache (SetLocationLimit), a concurrent checkpoint may be visible for only some of the keys.

@@ -66,39 +66,6 @@ func (s *Store) HeadsAt(p Position, fn func(key []byte, head Head) error) (err e
 	return nil
 }
 
-// KeysAt calls fn, in order, for each record at the positions in list, which must be ascending. i is the position's index in
-// list. All records are read at one point in time. It is cheaper than reading each position, especially if the
-// positions are close together.
-func (s *Store) KeysAt(list []Position, fn func(i int, key, value []byte) error) (err error) {
-	if err := s.usable(); err != nil {
-		return err
-	}
-	defer s.recovered("read", &err)
-	r, err := s.newReader(nil, &pebble.IterOptions{LowerBound: []byte{kindKeys}, UpperBound: []byte{kindKeys + 1}})
-	if err != nil {
-		return err
-	}
-	defer r.close(&err)
-	b := newReadBuffers()
-	defer b.recycle()
-	for i, p := range list {
-		b.stored = appendPosition(b.stored[:0], p)
-		for ok := r.it.SeekGE(b.stored); ok && bytes.HasPrefix(r.it.Key(), b.stored); ok = r.it.Next() {
-			value, err := r.value(b)
-			if err != nil {
-				return err
-			}
-			if err := fn(i, keyOf(r.it.Key()), value); err != nil {
-				return err
-			}
-		}
-		if err := r.it.Error(); err != nil { // the next seek would clear it
-			return s.explain("read", err)
-		}
-	}
-	return nil
-}
-
 // Due returns, in order, up to max records of the deadline index that have a deadline <= until and sort above after. The zero
 // DueKey sorts before all records.
 func (s *Store) Due(until int64, after DueKey, max int) ([]DueKey, error) {

@@ -1,5 +1,7 @@
 package store
 
+import "bytes"
+
 // This file has the accessors and shorthands that only tests use.
 
 // DropSlot is like DropNamespace, for one slot of a namespace.
@@ -17,3 +19,11 @@ func (s *Store) KeyAt(p Position, fn func(key, value []byte) error) error {
 
 // Garbage returns the bytes that compactions and garbage collection can free, once no view needs them.
 func (u Usage) Garbage() int64 { return u.TableGarbage + u.ValueGarbage }
+
+// Compare orders lookups as the store orders records; it returns -1, 0 or +1.
+func (l Lookup) Compare(other Lookup) int {
+	if c := l.Position.Compare(other.Position); c != 0 {
+		return c
+	}
+	return bytes.Compare(l.Key, other.Key)
+}

@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/larder-db/larder/internal/kv"
+	"github.com/larder-db/larder/internal/sys/uncached"
 )
 
 const (
@@ -24,6 +25,8 @@ const (
 type sweepOptions struct {
 	stepsThroughPebble int  // before it does
 	isUnlimited        bool // by maxLimitedSweeps, for callers that limit their own number
+	// uncached, if set, keeps the tables out of the page cache too, and is called before each read from the disk.
+	uncached uncached.Pace
 }
 
 // sweepIterator is an iterator for long ranges that are read once, in ascending order. Pebble's iterators put each block into the
@@ -60,7 +63,7 @@ func (s *Store) newSweepReader(view *View, bounds Range, o sweepOptions) (reader
 	if err != nil {
 		return r, err
 	}
-	r.it = &sweepIterator{Iterator: r.it, files: r.files, bounds: bounds, sweepOptions: o, tables: tableMerger{usePageCache: true}}
+	r.it = &sweepIterator{Iterator: r.it, files: r.files, bounds: bounds, sweepOptions: o, tables: tableMerger{usePageCache: o.uncached == nil}}
 	r.unfiltered = true
 	return r, nil
 }
@@ -84,7 +87,11 @@ func (it *sweepIterator) openAt(from []byte) bool {
 	if !it.takeFiles() || bytes.Compare(from, it.bounds.to) >= 0 {
 		return it.seekThroughPebble(from)
 	}
-	return it.advance(it.tables.open(it.files, Range{from, it.bounds.to}, unpaced))
+	pace := it.uncached
+	if pace == nil {
+		pace = unpaced
+	}
+	return it.advance(it.tables.open(it.files, Range{from, it.bounds.to}, pace))
 }
 
 // takeFiles counts an iterator that has entered the state sweepMerging, and reports whether it may open tables.

@@ -89,7 +89,7 @@ func TestSweepIteratorMatchesPebble(t *testing.T) {
 // compareMovements moves a sweepIterator and Pebble's iterator alike. It returns the number of steps that the former has merged.
 func compareMovements(t *testing.T, v *View, random *rand.Rand, beforeStep func(step int)) (merged int) {
 	bounds := []Range{All(), InSlot(0, 2), InNamespace(0).From(Position{0, 1, 5 << 20})}[random.IntN(3)]
-	got, err := v.store.newSweepReader(v, bounds, sweepOptions{random.IntN(2) * random.IntN(10), random.IntN(2) == 0})
+	got, err := v.store.newSweepReader(v, bounds, sweepOptions{stepsThroughPebble: random.IntN(2) * random.IntN(10), isUnlimited: random.IntN(2) == 0})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,10 +11,15 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/larder-db/larder/internal/kv"
 )
 
-// listUncached is list with an UncachedIter, which it closes.
-func listUncached(it *UncachedIter) (out []string, err error) {
+// listUncached is list with the results of UncachedIter. It closes the iterator.
+func listUncached(it *Iter, openErr error) (out []string, err error) {
+	if openErr != nil {
+		return nil, openErr
+	}
 	for it.Next() {
 		value, err := it.Value()
 		if err != nil {
@@ -66,6 +71,17 @@ func TestUncachedIterHidesOldVersions(t *testing.T) {
 	}
 }
 
+// seekCounter counts the seeks of an iterator.
+type seekCounter struct {
+	kv.Iterator
+	seeks int
+}
+
+func (c *seekCounter) SeekGE(key []byte) bool {
+	c.seeks++
+	return c.Iterator.SeekGE(key)
+}
+
 func TestUncachedIterContinuesAfterAnyError(t *testing.T) {
 	countdown := 0
 	failing := errorfs.InjectorFunc(func(errorfs.Op) error {
@@ -89,12 +105,18 @@ func TestUncachedIterContinuesAfterAnyError(t *testing.T) {
 	want := list(t, v, All())
 	for k := 1; countdown <= 0; k++ {
 		countdown = k
-		it := v.UncachedIter(All())
-		if got, err := listUncached(it); err != nil || !slices.Equal(got, want) {
+		it, err := v.UncachedIter(All())
+		if err != nil {
+			t.Fatal(err)
+		}
+		pebble := it.it.(*sweepIterator).Iterator
+		counted := &seekCounter{Iterator: pebble}
+		it.it.(*sweepIterator).Iterator = counted
+		if got, err := listUncached(it, nil); err != nil || !slices.Equal(got, want) {
 			t.Fatalf("after an error of operation %d: got %d records and error %v, want %d", k, len(got), err, len(want))
 		}
-		if countdown > 0 && (it.pebble != nil || k == 1) {
-			t.Errorf("without an error, the iterator has used Pebble: %t, after %d operations", it.pebble != nil, k-1)
+		if countdown > 0 && (counted.seeks > 0 || k == 1) {
+			t.Errorf("without an error, the iterator has used Pebble: %t, after %d operations", counted.seeks > 0, k-1)
 		}
 	}
 }

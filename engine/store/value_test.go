@@ -116,8 +116,7 @@ func TestValuesOfAllShapes(t *testing.T) {
 		errs := []error{s.GetBatch(lookups, compare)}
 		for i, l := range lookups {
 			value, _, err := s.Get(l.Position, l.Key, nil)
-			errs = append(errs, err, compare(i, value), s.KeyAt(l.Position, func(_, value []byte) error { return compare(i, value) }),
-				s.KeysAt([]Position{l.Position}, func(_ int, _, value []byte) error { return compare(i, value) }))
+			errs = append(errs, err, compare(i, value), s.KeyAt(l.Position, func(_, value []byte) error { return compare(i, value) }))
 		}
 		_, err := s.LoadSlot(1, 1, 100, func(hash uint64, _, value []byte) error { return compare(int(hash), value) })
 		errs = append(errs, err, s.GetHeads(lookups, func(i int, head Head) error {
@@ -127,8 +126,8 @@ func TestValuesOfAllShapes(t *testing.T) {
 			}
 			return nil
 		}))
-		if err := errors.Join(errs...); err != nil || seen != 6*len(values) {
-			t.Errorf("%s: %d reads, want %d: %v", name, seen, 6*len(values), err)
+		if err := errors.Join(errs...); err != nil || seen != 5*len(values) {
+			t.Errorf("%s: %d reads, want %d: %v", name, seen, 5*len(values), err)
 		}
 		if m := s.Metrics(); m.ValueBytes > maxCompressedValue+400<<10 || m.ValueBytes < maxCompressedValue {
 			t.Errorf("%s: %d bytes of value files", name, m.ValueBytes)

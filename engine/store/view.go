@@ -83,12 +83,16 @@ func (v *View) Get(p Position, key, buf []byte) (value []byte, found bool, err e
 }
 
 // Iter returns an iterator over the records of a range, such as All(), InNamespace(ns) or InSlot(ns, slot).From(p).
-func (v *View) Iter(r Range) (it *Iter, err error) {
+func (v *View) Iter(r Range) (*Iter, error) {
+	return v.newIter(r, sweepOptions{stepsThroughPebble: longIteration})
+}
+
+func (v *View) newIter(r Range, o sweepOptions) (it *Iter, err error) {
 	if err := v.store.usable(); err != nil {
 		return nil, err
 	}
 	defer v.store.recovered("read", &err)
-	reader, err := v.store.newSweepReader(v, r, sweepOptions{stepsThroughPebble: longIteration})
+	reader, err := v.store.newSweepReader(v, r, o)
 	if err != nil {
 		return nil, err
 	}
@@ -125,10 +129,11 @@ func (v *View) Close() (err error) {
 type Iter struct {
 	store *Store
 	reader
-	buffers *readBuffers // a pointer keeps Iter comparable
-	started bool
-	done    bool
-	err     error
+	buffers  *readBuffers   // a pointer keeps Iter comparable
+	uncached *uncachedReads // nil unless it is from UncachedIter
+	started  bool
+	done     bool
+	err      error
 }
 
 // Next advances to the first or next record. It returns false at the end or on an error, which Close returns.
@@ -170,6 +175,11 @@ func (it *Iter) Key() []byte { return keyOf(it.it.Key()) }
 // Value reads and returns the current value, which is valid until the next call of Next.
 func (it *Iter) Value() (value []byte, err error) {
 	defer it.store.recovered("read", &err)
+	if it.uncached != nil {
+		if value, err := it.uncached.value(it.reader, it.buffers); err == nil {
+			return value, nil
+		}
+	}
 	return it.value(it.buffers)
 }
 
@@ -185,6 +195,9 @@ func (it *Iter) Close() (err error) {
 		return nil
 	}
 	defer it.store.recovered("read", &err)
+	if it.uncached != nil {
+		it.uncached.closeValueFiles(0)
+	}
 	r := it.reader
 	it.reader, it.done = reader{}, true
 	r.close(&it.err)

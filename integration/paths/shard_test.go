@@ -80,7 +80,7 @@ func (s *shard) digest() uint64 {
 	for _, l := range s.Keys().Libraries().All() {
 		out.Buf = append(out.Buf, l.Source...)
 	}
-	s.check(s.Keys().DetachWhole(0, requestTime, 0, nil, func(tx *keyspace.Tx) {
+	_, err := s.Keys().DetachWith(keyspace.DetachOptions{Whole: true, Now: requestTime}, func(tx *keyspace.Tx) {
 		tx.SetNoTouch(true)
 		for _, db := range []int{0, 1} {
 			tx.Again(keyspace.Detached, db)
@@ -89,7 +89,8 @@ func (s *shard) digest() uint64 {
 				writeKey(tx, key, &out)
 			}
 		}
-	}))
+	})
+	s.check(err)
 	return xxh3.Hash(out.Buf)
 }
 

@@ -6,11 +6,10 @@
 // The package does no I/O, and its callers pass the time.
 package slotstats
 
-// Report has a replica's estimates for the slots of its shard. Loads and Bytes are sorted by slot, and omit slots without load or data.
+// Report has a replica's estimates for the slots of its shard. Loads is sorted by slot, and omits slots without load.
 type Report struct {
 	Loads []Load
-	Bytes []Size
-	// Databases has the load of the databases that Loads and Bytes do not cover, in ascending order.
+	// Databases has the load of the databases that Loads does not cover, in ascending order.
 	Databases []DatabaseLoad
 	// AllDatabases has the load of every database, in ascending order.
 	AllDatabases []DatabaseLoad
@@ -28,10 +27,4 @@ type Load struct {
 	// Reads counts on the node that serves them, and Writes on the shard's leader.
 	Reads, Writes float64
 	Tag           string // the hash tag of a recent request's key, or the key if it has none; at most 32 bytes
-}
-
-// Size is the estimated size of a slot's keys and values, whether they are in memory or cold.
-type Size struct {
-	Slot  uint16
-	Bytes int64
 }

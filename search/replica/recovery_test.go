@@ -250,7 +250,7 @@ func migrate(from, to *shard, id uint64, ranges []keyspace.SlotRange, between fu
 	}
 	step(to, command.SlotsArgs(command.SlotsBeginImport, id, 1, ranges))
 	step(from, command.SlotsArgs(command.SlotsFreeze, id, 1, ranges))
-	export := from.engine.SlotExport(ranges)
+	export := from.engine.SlotExportIn(keyspace.AllDatabases(), ranges)
 	head := keyspace.ImportHead{Migration: id, Attempt: 1, Seed: from.engine.Keys().Seed()}
 	var parts [][]byte
 	for more := true; more; {

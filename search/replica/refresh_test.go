@@ -133,7 +133,7 @@ func TestMigratedSlotsAreIndexedBeforeTheHandover(t *testing.T) {
 			write(i, "first")
 		}
 		step(to, command.SlotsBeginImport)
-		export := from.engine.SlotExport(all)
+		export := from.engine.SlotExportIn(keyspace.AllDatabases(), all)
 		defer export.Close()
 		head := keyspace.ImportHead{Migration: 1, Attempt: 1, Seed: from.engine.Keys().Seed()}
 		send := func(parts [][]byte, err error) bool {

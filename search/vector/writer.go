@@ -69,18 +69,7 @@ func (w *Writer) begin() error {
 	return nil
 }
 
-// Put inserts or replaces a vector.
-func (w *Writer) Put(id uint32, v []float32) error {
-	if err := w.base.spec.check(v); err != nil {
-		return err
-	}
-	if err := w.Delete(id); err != nil {
-		return err
-	}
-	return w.Add(id, v)
-}
-
-// Add is a faster Put for an ID that is not in the index.
+// Add inserts a vector whose ID is not in the index.
 func (w *Writer) Add(id uint32, v []float32) error {
 	if err := w.base.spec.check(v); err != nil {
 		return err
@@ -96,13 +85,7 @@ func (w *Writer) Add(id uint32, v []float32) error {
 	return w.insert(w.newRow)
 }
 
-// Delete removes a vector, if it exists.
-func (w *Writer) Delete(id uint32) error {
-	_, err := w.Remove(id)
-	return err
-}
-
-// Remove is Delete, and reports whether the vector existed.
+// Remove removes a vector, and reports whether it existed.
 func (w *Writer) Remove(id uint32) (found bool, err error) {
 	key := w.base.key(nil, locationKey, id)
 	partitionID, found, err := readLocation(w.batch, key)

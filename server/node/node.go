@@ -169,14 +169,9 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	return n
 }
 
-// Open opens the data directory, bootstraps or joins the cluster, and starts the background work. It waits until the
+// OpenWith opens the data directory, bootstraps or joins the cluster, and starts the background work. It waits until the
 // shards whose only voter is this node can serve reads and writes. fatal is called for errors that must terminate the
 // process.
-func Open(ctx context.Context, c *config.Config, log *slog.Logger, fatal func(error)) (*Node, error) {
-	return OpenWith(ctx, c, log, fatal, Options{})
-}
-
-// OpenWith is Open with options.
 func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal func(error), o Options) (_ *Node, err error) {
 	n := newNode(c, log, fatal)
 	if n.options = o; o.Late != nil {

@@ -19,18 +19,11 @@ import (
 	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
-// Options holds the dependencies and test hooks of a node that are not part of its configuration.
-type Options struct {
-	// Network is used to listen and to dial other nodes. If it is nil, the OS network is used.
-	Network peer.Network
+// Hooks adapts a node to a simulation or a test. They are all unset in production.
+type Hooks struct {
 	// Files is the file system of the log and the stores. If it is nil, the OS file system is used. raft.db, node.json
 	// and the disk reserve are always on the OS file system.
 	Files vfs.FS
-	// Restore restores the backup that restore-from names into the founder's data directory during a bootstrap with
-	// cluster-expect. id is the node's current identity, and self its entry for the cluster metadata. Restore returns
-	// the identity of the new cluster's first node, with Restoring still set. It is called with the directory locked
-	// and the node's files closed. If it is nil, such a bootstrap fails.
-	Restore func(ctx context.Context, c *config.Config, o Options, id datadir.Identity, self metadata.Node, log *slog.Logger) (datadir.Identity, error)
 	// Late, if set, is called at each Point. Tests sleep in it to inject delays.
 	Late func(Point)
 	// Paused, if set, makes logged commands pause at every safe point, and is called there. It may sleep. It is for simulations.
@@ -43,7 +36,7 @@ type Options struct {
 	// OneOfMany indicates that the process hosts several nodes. The node then forces no garbage collections, keeps no
 	// disk reserve, and reserves only 16 GB of address space per shard.
 	OneOfMany bool
-	// Embedded is set if the node runs inside a test of package lardertest.
+	// Embedded is set if the node runs inside a test of package lardertest. For a server, it implies OneOfMany.
 	Embedded *embedded.Process
 	// SmallFiles makes the stores use value files of a few KiB, for nearly all values. It is for simulations.
 	SmallFiles bool
@@ -55,6 +48,18 @@ type Options struct {
 	ClockError time.Duration
 	// BootID, if set, replaces the ID of the machine's current boot. It is for simulations of power failures.
 	BootID string
+}
+
+// Options holds the dependencies of a node that are not part of its configuration.
+type Options struct {
+	Hooks
+	// Network is used to listen and to dial other nodes. If it is nil, the OS network is used.
+	Network peer.Network
+	// Restore restores the backup that restore-from names into the founder's data directory during a bootstrap with
+	// cluster-expect. id is the node's current identity, and self its entry for the cluster metadata. Restore returns
+	// the identity of the new cluster's first node, with Restoring still set. It is called with the directory locked
+	// and the node's files closed. If it is nil, such a bootstrap fails.
+	Restore func(ctx context.Context, c *config.Config, o Options, id datadir.Identity, self metadata.Node, log *slog.Logger) (datadir.Identity, error)
 	// OpensPortsLater indicates that the node is unfit to lead until its server reports that it accepts clients.
 	OpensPortsLater bool
 	// OnWait, if set, is called once if the node cannot open before other nodes are upgraded. An error ends the start.

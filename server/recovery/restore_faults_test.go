@@ -161,7 +161,7 @@ func opens(t *testing.T, dir string) error {
 	t.Helper()
 	c, _, err := config.Load(config.Options{Version: node.Version, Args: []string{"--dir", dir, "--cluster-enabled", "yes", "--log-segment-size", "4mb"}})
 	must(t, err)
-	n, err := node.Open(t.Context(), c, slog.New(slog.DiscardHandler), func(err error) { t.Error(err) })
+	n, err := node.OpenWith(t.Context(), c, slog.New(slog.DiscardHandler), func(err error) { t.Error(err) }, node.Options{})
 	if err != nil {
 		return err
 	}

@@ -75,7 +75,7 @@ func (c *reshardedCluster) migrate(id uint64, from, to uint32) {
 	slots := []keyspace.SlotRange{{From: slot, To: slot}}
 	step := func(shard uint32, name string) { c.write(shard, command.SlotsArgs(name, id, 1, slots)) }
 	step(to, command.SlotsBeginImport)
-	x := c.shards[from].SlotExport(slots)
+	x := c.shards[from].SlotExportIn(keyspace.AllDatabases(), slots)
 	defer x.Close()
 	parts, _, err := x.Next(1 << 20)
 	must(c.t, err)

@@ -127,7 +127,7 @@ func (x *twoShards) migrate(from int, slots metadata.Range) error {
 	}
 	source := x.shards[from]
 	return agent.NewMigrator(agent.MigratorOptions{
-		Metadata: x, Source: log(uint32(1 + from)), Export: source.Engine.SlotExport, Seed: source.Engine.Keys().Seed, Target: log, Few: 16,
+		Metadata: x, Source: log(uint32(1 + from)), ExportIn: source.Engine.SlotExportIn, Seed: source.Engine.Keys().Seed, Target: log, Few: 16,
 	}).Run(x.t.Context(), v.Metadata.Migrations[0].ID)
 }
 

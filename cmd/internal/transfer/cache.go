@@ -82,15 +82,6 @@ func (c *Cache) Close() {
 // Leaders returns the addresses of the nodes that lead a shard, or the server's address without cluster mode.
 func (c *Cache) Leaders() []string { return c.target.masterAddresses() }
 
-// Delete deletes the keys, and waits until the server has acknowledged all deletions.
-func (c *Cache) Delete(keys []string) error {
-	results, err := c.DeleteGroups([][]string{keys})
-	if err == nil && results[0].Refused != "" {
-		return fmt.Errorf("DEL: %w", results[0].Refused)
-	}
-	return err
-}
-
 // DeleteGroups deletes groups of keys concurrently, and returns the result of each group once the server has answered
 // all commands. A refusal affects only its group.
 func (c *Cache) DeleteGroups(groups [][]string) ([]Deletion, error) {

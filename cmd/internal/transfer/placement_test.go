@@ -24,7 +24,7 @@ func TestCacheDeletesKeysOfASpreadDatabase(t *testing.T) {
 	if deleted, err := cache.Purge("page:"); deleted != 30 || err != nil {
 		t.Errorf("Purge: got %d, %v, want 30 keys", deleted, err)
 	}
-	if err := cache.Delete([]string{"row:0", "row:1", "row:2", "row:3", "row:4", "row:5"}); err != nil {
+	if _, err := cache.DeleteGroups([][]string{{"row:0", "row:1", "row:2", "row:3", "row:4", "row:5"}}); err != nil {
 		t.Error(err)
 	}
 	if got := s.Do("DBSIZE"); got != int64(4) {

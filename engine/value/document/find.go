@@ -5,26 +5,6 @@ import (
 	"slices"
 )
 
-// Find returns the offsets of the nodes in doc that the path selects, in traversal order. It adds the number of visited values to
-// *work, which a command shares among all its paths. It uses the legacy rules of a Budget.
-func (p *Path) Find(doc []byte, work *int) ([]int, error) {
-	budget := Budget{Work: *work, Legacy: true}
-	defer func() { *work = budget.Work }()
-	return Open(doc, &budget).Find(p)
-}
-
-// Project evaluates a projection on doc. It returns an array of the resulting values, and their offsets in that array. work is as
-// for Find.
-func (p *Path) Project(doc []byte, work *int) (array []byte, offsets []int, err error) {
-	budget := Budget{Work: *work, Legacy: true}
-	defer func() { *work = budget.Work }()
-	results, offsets, err := Open(doc, &budget).Project(p)
-	if err != nil {
-		return nil, nil, err
-	}
-	return results.flat, offsets, nil
-}
-
 // Find returns the offsets of the nodes that p selects, in traversal order.
 func (t *Tree) Find(p *Path) ([]int, error) {
 	f := finder{tree: t, Budget: t.budget}

@@ -72,9 +72,7 @@ func (b *Budget) ParsePath(text []byte) (*Path, error) {
 }
 
 // ParseQuery is like ParsePath, but also accepts a projection: an expression such as "$.a + 1", which computes values.
-func ParseQuery(text []byte) (*Path, error) { return (&Budget{Legacy: true}).ParseQuery(text) }
-
-// ParseQuery is like the function ParseQuery, but follows the rules of b and charges its work to b.
+// It follows the rules of b, and charges its work to b.
 func (b *Budget) ParseQuery(text []byte) (*Path, error) {
 	p := pathParser{text: text, budget: b}
 	path := &Path{Old: len(text) == 0 || text[0] != '$'}

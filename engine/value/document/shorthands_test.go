@@ -21,3 +21,26 @@ func Outermost(doc []byte, offsets []int) []int {
 // Equal reports whether two nodes have the same value. Numbers are compared numerically, and the order of an object's members is
 // ignored.
 func Equal(a, b []byte) bool { return (&Budget{Legacy: true}).equal(a, b) }
+
+// Find returns the offsets of the nodes in doc that the path selects, in traversal order. It adds the number of visited values to
+// *work, which a command shares among all its paths. It uses the legacy rules of a Budget.
+func (p *Path) Find(doc []byte, work *int) ([]int, error) {
+	budget := Budget{Work: *work, Legacy: true}
+	defer func() { *work = budget.Work }()
+	return Open(doc, &budget).Find(p)
+}
+
+// Project evaluates a projection on doc. It returns an array of the resulting values, and their offsets in that array. work is as
+// for Find.
+func (p *Path) Project(doc []byte, work *int) (array []byte, offsets []int, err error) {
+	budget := Budget{Work: *work, Legacy: true}
+	defer func() { *work = budget.Work }()
+	results, offsets, err := Open(doc, &budget).Project(p)
+	if err != nil {
+		return nil, nil, err
+	}
+	return results.flat, offsets, nil
+}
+
+// ParseQuery is like ParsePath, but also accepts a projection: an expression such as "$.a + 1", which computes values.
+func ParseQuery(text []byte) (*Path, error) { return (&Budget{Legacy: true}).ParseQuery(text) }

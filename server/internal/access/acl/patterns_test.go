@@ -22,7 +22,7 @@ func TestPatternsAreBounded(t *testing.T) {
 	if denied, at := u.Rights.Check(get, &call); denied != rights.DeniedKey || at != 1 {
 		t.Errorf("a long name is %d at %d", denied, at)
 	}
-	if u.Rights.AllowsKey(get, long, rights.Read) || u.Rights.MayHear(long, false) {
+	if u.Rights.MayHear(long, false) {
 		t.Error("a long name is allowed")
 	}
 	call = rights.Call{Args: [][]byte{[]byte("get"), short}, Keys: []rights.Key{{At: 1, Access: rights.Read}}}

@@ -106,7 +106,7 @@ func (sh *Shard) measure(p *Policy, q plan.SizesRequest) plan.ReplicaSize {
 	evicts, total, kept := sh.Evictable()
 	r.Evictable = evicts && kept <= total/4
 	if q.SlotLoads > 0 {
-		r.SetLoads(sh.slotLoads(q.Databases.OrAll()), q.SlotLoads)
+		r.SetLoads(sh.SlotReport(q.Databases.OrAll()), q.SlotLoads)
 	}
 	if q.SlotWeights && r.Leads {
 		r.SlotWeights = map[uint16]int64{}

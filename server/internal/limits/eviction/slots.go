@@ -24,23 +24,8 @@ type slotSurvey struct {
 // SlotLoads returns the meter to which the event loops pass their samples.
 func (ev *Evictor) SlotLoads() *slotstats.Meter { return &ev.slotLoads }
 
-// SlotReport returns the replica's estimates for the slots of some databases, and the load of the other databases. Only the
-// leader reports sizes.
+// SlotReport returns the replica's estimates of the load: by slot for some databases, and in all for the others.
 func (sh *Shard) SlotReport(databases keyspace.DatabaseSet) slotstats.Report {
-	report := sh.slotLoads(databases)
-	if !sh.Group.CanRead() {
-		return report
-	}
-	for slot, bytes := range sh.SlotWeights(databases) {
-		if bytes > 0 {
-			report.Bytes = append(report.Bytes, slotstats.Size{Slot: uint16(slot), Bytes: bytes})
-		}
-	}
-	return report
-}
-
-// slotLoads is SlotReport without the sizes.
-func (sh *Shard) slotLoads(databases keyspace.DatabaseSet) slotstats.Report {
 	ownership := sh.Engine.Keys().Ownership()
 	owns := func(db int, slot uint16) bool { return ownership.Of(db).State(slot) < keyspace.Importing }
 	return sh.ev.slotLoads.Report(slotstats.Scope{Owns: owns, BySlot: databases.Has}, process.Uptime())

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"hash"
 	"io"
+
+	"github.com/larder-db/larder/internal/invariants"
 )
 
 // ErrDamaged is wrapped by errors about stored objects that are missing or corrupt.
@@ -103,6 +105,7 @@ func (w *partWriter) startUpload() error {
 	if err := w.wait(); err != nil {
 		return err
 	}
+	invariants.Check(len(w.buffer) <= MaxObject, "backup: a part is too large")
 	name, part, result := partName(w.dir, w.shard, len(w.parts)), w.buffer, make(chan error, 1)
 	go func() { result <- w.bucket.put(w.ctx, name, part) }()
 	w.parts = append(w.parts, Part{int64(len(w.buffer)), hex.EncodeToString(w.sum.Sum(nil))})

@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/snapshot"
 )
 
@@ -240,6 +241,7 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 			return fmt.Errorf("%s was written with %d bytes, but is listed with %d", name, size, stored[name])
 		}
 	}
+	invariants.Check(t.shardsDone == len(m.Shards), "backup: the manifest is written before all shards are stored")
 	return t.location.bucket.put(ctx, m.dir()+"/"+manifestName, text)
 }
 
@@ -353,6 +355,7 @@ func (t *backupJob) storeSnapshot(ctx context.Context, s metadata.Shard, stream 
 	if err := parts.flush(); err != nil {
 		return nil, err
 	}
+	invariants.Check(parts.uploaded == nil && len(parts.parts) > 0, "backup: a shard enters the manifest before its parts are stored")
 	totals := r.Totals()
 	return &Shard{
 		Keys: keys,

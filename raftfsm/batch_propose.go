@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/internal/invariants"
 )
 
 // Proposal is a request to append a batch to the log and apply it. The caller allocates it and may reuse it, but the
@@ -31,8 +32,16 @@ type Proposal struct {
 
 	number    uint64 // key in the inFlight registry; 0 if the proposal was refused
 	jumpQueue bool   // goes to the front of the gate's queue
+	isDone    bool   // Done has been called since Propose
 	index     uint64 // of the entry; set once it is applied
 	term      uint64 // of the entry; set once it is applied
+}
+
+// complete calls Done, after which p may be reused.
+func (p *Proposal) complete(err error) {
+	invariants.Check(!p.isDone, "raftfsm: a proposal is completed twice")
+	p.isDone = true
+	p.Done(p, err)
 }
 
 // Propose stamps the batch's entry with the clock and a random seed, registers it and queues it for Raft. It does not
@@ -62,11 +71,12 @@ func (g *Group) propose(p *Proposal, f engine.Footprint) {
 	now := g.clock.read()
 	h := g.clock.stamp(now, g.CanRead)
 	h.Level = g.opts.Level()
+	p.isDone = false
 	number, err := g.register(p, f, h, now.since)
 	if err != nil {
 		p.number = 0 // a stale number from another Group could make Recall match the wrong batch
 		if !g.inFlight.refuse(p, err) {
-			p.Done(p, ErrClosed)
+			p.complete(ErrClosed)
 		}
 		wakeUp(g.wakeReaper)
 		return

@@ -50,7 +50,7 @@ func (g *Group) reapOnce(stalled bool, progress *entryProgress) {
 	g.confirmer.probeAllIfSlow()
 	g.confirmer.expire(g.opts.Uptime() - g.opts.Timeouts.Proof)
 	for _, r := range g.inFlight.takeRefused() {
-		r.proposal.Done(r.proposal, r.err)
+		r.proposal.complete(r.err)
 	}
 	now := g.runningTime(g.clock.tick())
 	g.reapOrphans(now)
@@ -76,7 +76,7 @@ func (g *Group) reapOnce(stalled bool, progress *entryProgress) {
 		g.confirmer.leadershipMayHaveChanged()
 	}
 	for _, p := range expired {
-		p.Done(p, err)
+		p.complete(err)
 	}
 }
 
@@ -109,7 +109,7 @@ func (g *Group) awaitFutures() {
 				g.batchFinished(f)
 			}
 			if p != nil {
-				p.Done(p, proposalError(err))
+				p.complete(proposalError(err))
 			}
 		case <-g.stop:
 			return
@@ -122,9 +122,9 @@ func (g *Group) awaitFutures() {
 func (g *Group) failRemaining(err error) {
 	g.inFlight.stopRefusals()
 	for _, p := range g.inFlight.expire(math.MaxInt64) {
-		p.Done(p, err)
+		p.complete(err)
 	}
 	for _, r := range g.inFlight.takeRefused() {
-		r.proposal.Done(r.proposal, r.err)
+		r.proposal.complete(r.err)
 	}
 }

@@ -182,7 +182,7 @@ func (g *Group) reapOrphans(now time.Duration) {
 		for _, h := range orphans {
 			g.batchFinished(h.footprint)
 			if h.proposal != nil {
-				h.proposal.Done(h.proposal, err)
+				h.proposal.complete(err)
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/internal/lock"
 )
 
@@ -131,10 +132,16 @@ func (g *Group) firstRetainedIndex(index uint64, maxKeep int64) uint64 {
 	return keep
 }
 
+// cutLog removes the entries below an index. durable is the index of the last checkpoint.
+func (g *Group) cutLog(below, durable uint64) error {
+	invariants.Check(below <= durable, "raftfsm: the log would lose the entry of the checkpoint")
+	return g.opts.Log.CutBelow(below)
+}
+
 // truncateLog removes the entries below the given index that need not be retained. durable is the index of the last
 // checkpoint, and below must not exceed it.
 func (g *Group) truncateLog(below, durable uint64) error {
-	err := g.opts.Log.CutBelow(min(below, g.firstRetainedIndex(durable, math.MaxInt64)))
+	err := g.cutLog(min(below, g.firstRetainedIndex(durable, math.MaxInt64)), durable)
 	g.updateRetainedBytes()
 	return err
 }
@@ -148,7 +155,7 @@ func (g *Group) CutLogTo(maxKeep int64) error {
 		return nil
 	}
 	defer g.updateRetainedBytes()
-	if err := g.opts.Log.CutBelow(g.firstRetainedIndex(durable, maxKeep)); err != nil {
+	if err := g.cutLog(g.firstRetainedIndex(durable, maxKeep), durable); err != nil {
 		return fmt.Errorf("shard %d: %w", g.opts.Group, err)
 	}
 	return nil
@@ -162,7 +169,7 @@ func (g *Group) CutLogBelow(index uint64) error {
 		return nil
 	}
 	defer g.updateRetainedBytes()
-	if err := g.opts.Log.CutBelow(min(index, g.firstRetainedIndex(durable, 0))); err != nil {
+	if err := g.cutLog(min(index, g.firstRetainedIndex(durable, 0)), durable); err != nil {
 		return fmt.Errorf("shard %d: %w", g.opts.Group, err)
 	}
 	return nil

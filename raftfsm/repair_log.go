@@ -229,7 +229,7 @@ func (g *Group) removeCoveredDamage() error {
 	g.opts.Logger.Warn("no replica has sent a copy of a damaged log entry, which the store already contains; truncating the log there",
 		"shard", g.opts.Group, "index", through)
 	defer g.updateRetainedBytes()
-	err := g.opts.Log.CutBelow(min(through+1, durable))
+	err := g.cutLog(min(through+1, durable), durable)
 	if err == nil && through == durable {
 		_, err = d.log.Repair([]*raft.Log{{Index: durable, Term: term, Type: raft.LogNoop}})
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/invariants"
 )
 
 // Raft drives a checkpoint through its snapshot interfaces (see runSnapshots and takeSnapshot in hashicorp/raft):
@@ -46,6 +47,7 @@ func (b *pendingCheckpoint) Persist(to raft.SnapshotSink) error {
 	if at.index <= b.durableIndex {
 		return nil // nothing was committed since the previous checkpoint; Release cancels this empty one
 	}
+	invariants.Check(at.configurationIndex <= at.index, "raftfsm: a checkpoint has the configuration of a later entry")
 	if err := b.syncLog(); err != nil {
 		return fmt.Errorf("sync the log through index %d: %w", at.index, err)
 	}

@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -158,6 +160,9 @@ func failAll(batch []*update, err error) {
 // applyAll applies the updates in order and sets their results. It returns the final metadata and the index of the
 // first update that changed something, or len(batch) if none did.
 func applyAll(base *metadata.Cluster, batch []*update) (d *metadata.Cluster, first int) {
+	if invariants.Enabled {
+		defer checkUnchanged(base)()
+	}
 	d, first = base, len(batch)
 	for i, u := range batch {
 		next, changed, err := metadata.ApplyChange(*d, u.change)
@@ -168,6 +173,20 @@ func applyAll(base *metadata.Cluster, batch []*update) (d *metadata.Cluster, fir
 		u.result, u.err = d, err
 	}
 	return d, first
+}
+
+// checkUnchanged returns a function which asserts that d has not been modified in place. It omits the users, which may be large.
+func checkUnchanged(d *metadata.Cluster) func() {
+	encode := func() string {
+		rest := *d
+		rest.Users = nil
+		text, _ := json.Marshal(rest) // d has been decoded from JSON
+		return string(text)
+	}
+	before := encode()
+	return func() {
+		invariants.Check(encode() == before, "control: a change has modified the metadata that views share")
+	}
 }
 
 // current returns the newest metadata, or raftfsm.ErrNotLeader unless this node leads the meta group.
@@ -189,6 +208,8 @@ func (m *Meta) current() (metadata.Decoded, error) {
 // compareAndSet proposes next as the successor of now, and waits. done is false if another leader has stored a version
 // first.
 func (m *Meta) compareAndSet(now metadata.Decoded, next *metadata.Cluster) (done bool, err error) {
+	invariants.Check(next.Version == now.Version+1, "control: a change is not based on the version that it replaces")
+	invariants.Check(next.Epoch >= now.Epoch, "control: the epoch would fall")
 	args, err := commandFor(&now, next)
 	if err != nil {
 		return false, err

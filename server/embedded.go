@@ -25,7 +25,7 @@ func (srv embeddedServer) CatchUp(ctx context.Context, d time.Duration) error {
 	if err := srv.host.Node.CatchUpWithClock(ctx); err != nil {
 		return fmt.Errorf("deleting the expired keys: %w", err)
 	}
-	srv.search.FeedWatcher.Trim()
+	srv.coordinator.FeedWatcher.Trim()
 	return srv.host.ShortenWaits(ctx, d)
 }
 

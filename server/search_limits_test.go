@@ -11,7 +11,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
-	"github.com/larder-db/larder/server/internal/searchcommands"
+	"github.com/larder-db/larder/server/internal/coordinator"
 )
 
 // cursorReply splits the result of replyLine for a cursor into the rows and the cursor's ID.
@@ -63,11 +63,11 @@ func TestSearchCursors(t *testing.T) {
 	awaitNoQueryMemory(t, ts)
 	c.Must("FT.CURSOR READ fruit "+id, "-Cursor not found\r\n")
 
-	for range searchcommands.MaxCursors {
+	for range coordinator.MaxCursors {
 		open("")
 	}
-	runExchanges(c, fmt.Sprintf("%s -> -ERR this node has %d open cursors…", aggregate, searchcommands.MaxCursors))
-	if got, want := replyLine(c, "FT.INFO fruit"), fmt.Sprintf("+global_total :%d ", searchcommands.MaxCursors); !strings.Contains(got, want) {
+	runExchanges(c, fmt.Sprintf("%s -> -ERR this node has %d open cursors…", aggregate, coordinator.MaxCursors))
+	if got, want := replyLine(c, "FT.INFO fruit"), fmt.Sprintf("+global_total :%d ", coordinator.MaxCursors); !strings.Contains(got, want) {
 		t.Errorf("FT.INFO = %s, want %s in it", got, want)
 	}
 	ts.end(false)

@@ -52,8 +52,8 @@ import (
 	"github.com/larder-db/larder/server/internal/clustering/settings"
 	"github.com/larder-db/larder/server/internal/commands"
 	"github.com/larder-db/larder/server/internal/console"
+	"github.com/larder-db/larder/server/internal/coordinator"
 	"github.com/larder-db/larder/server/internal/platform/background"
-	"github.com/larder-db/larder/server/internal/searchcommands"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/recovery"
 	"github.com/larder-db/larder/server/session"
@@ -62,17 +62,17 @@ import (
 
 // Server is one running server.
 type Server struct {
-	host      *session.Host
-	network   transport.Network // nil means the system's network
-	delayHook func(node.Point)  // Options.Late
-	exit      func(status int)
-	embedded  *embedded.Process // nil unless the server runs inside a test of package lardertest
-	process   *commands.Process
-	search    *searchcommands.Service // nil until the server listens
-	addrs     []net.Addr
-	metrics   *httpserver.Server              // nil if disabled
-	audit     *audit.Log                      // nil if disabled
-	console   atomic.Pointer[console.Console] // nil if disabled
+	host        *session.Host
+	network     transport.Network // nil means the system's network
+	delayHook   func(node.Point)  // Options.Late
+	exit        func(status int)
+	embedded    *embedded.Process // nil unless the server runs inside a test of package lardertest
+	process     *commands.Process
+	coordinator *coordinator.Service // nil until the server listens
+	addrs       []net.Addr
+	metrics     *httpserver.Server              // nil if disabled
+	audit       *audit.Log                      // nil if disabled
+	console     atomic.Pointer[console.Console] // nil if disabled
 
 	announcedLeader atomic.Pointer[membership.ClusterNode] // the leader last announced to Sentinel clients
 
@@ -353,7 +353,7 @@ func (srv *Server) listen(ctx context.Context, v *config.Values, importFile func
 	if err != nil {
 		return err
 	}
-	srv.search = srv.process.StartSearch(srv.host)
+	srv.coordinator = srv.process.StartCoordinator(srv.host)
 	srv.host.Open(srv.host.Net)
 	srv.host.Net.Start()
 	srv.registerConfigHooks() // before any client is served, or CONFIG SET requirepass would change only the directive
@@ -484,8 +484,8 @@ func (srv *Server) close(ctx context.Context, save bool) error {
 		srv.cancelBackground()
 	}
 	srv.running.Wait()
-	if srv.search != nil {
-		srv.search.Stop()
+	if srv.coordinator != nil {
+		srv.coordinator.Stop()
 	}
 	if srv.host.Net != nil {
 		// Clients that do not read their replies are no failure of the server. They must not use up the node's time either.
@@ -498,8 +498,8 @@ func (srv *Server) close(ctx context.Context, save bool) error {
 	}
 	srv.process.Close()
 	srv.host.Close()
-	if srv.search != nil {
-		srv.search.Close()
+	if srv.coordinator != nil {
+		srv.coordinator.Close()
 	}
 	err = errors.Join(err, srv.host.Node.Close(ctx, save))
 	srv.metrics.Wait()

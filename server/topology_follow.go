@@ -76,7 +76,7 @@ func (srv *Server) servePeers() error {
 		srv.delayHook(node.PointPeers)
 	}
 	srv.startRelay()
-	srv.search.Serve(m.Endpoint.Serve(peer.Service{Kind: peer.Search}))
+	srv.coordinator.Serve(m.Endpoint.Serve(peer.Service{Kind: peer.Search}))
 	if err := srv.host.ServeLinks(m.Endpoint.Serve(peer.Service{Kind: peer.Link})); err != nil {
 		return err
 	}

@@ -103,9 +103,9 @@ func (p *Process) cacheList(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error(reply.Syntax)
 		return
 	}
-	list := p.search.CacheLister
+	list := p.coordinator.CacheLister
 	if c.Host().Node.Routing.Load().Sharded() {
-		list = p.search.ListCache
+		list = p.coordinator.ListCache
 	}
 	c.Slowly(args, func(_ [][]byte, w *resp.Writer) {
 		lines, err := list(kind, limit)
@@ -131,7 +131,7 @@ func (p *Process) cacheList(c session.Client, args [][]byte, w *resp.Writer) {
 
 var cacheListers = map[string]func(h *session.Host, limit int) ([]cacheListItem, error){"LOCKS": listLocks, "BUILDS": listBuilds, "LIMITS": listLimits}
 
-// listCache implements searchcommands.CacheLister. The text of its error is the reply.
+// listCache implements coordinator.CacheLister. The text of its error is the reply.
 func listCache(h *session.Host, kind string, limit int) ([]cacheListItem, error) {
 	list := cacheListers[kind]
 	if list == nil { // a node of a later release has asked

@@ -12,8 +12,8 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/server/internal/coordinator"
 	"github.com/larder-db/larder/server/internal/feeds"
-	"github.com/larder-db/larder/server/internal/searchcommands"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
 )
@@ -52,7 +52,7 @@ func (p *Process) feedDescriptors() []session.Descriptor {
 }
 
 // feedDescriptor completes the descriptor of a command that runs on a worker of the leader.
-func (p *Process) feedDescriptor(h searchcommands.Handler, c command.Command) session.Descriptor {
+func (p *Process) feedDescriptor(h coordinator.Handler, c command.Command) session.Descriptor {
 	c.Group, c.Since, c.Flags = "stream", cmp.Or(c.Since, "0.5.0"), c.Flags|command.NoScript
 	return session.Descriptor{
 		Command: c, Alone: true,
@@ -61,14 +61,14 @@ func (p *Process) feedDescriptor(h searchcommands.Handler, c command.Command) se
 				w.Error(why)
 				return
 			}
-			caller := searchcommands.Caller{Limits: client.Limits(), DB: client.DB(), Importer: client.IsImporter(), Arrived: time.Now()}
-			client.Coordinate(args, func(args [][]byte, w *resp.Writer) { p.search.Run(h, caller, args, w) })
+			caller := coordinator.Caller{Limits: client.Limits(), DB: client.DB(), Importer: client.IsImporter(), Arrived: time.Now()}
+			client.Coordinate(args, func(args [][]byte, w *resp.Writer) { p.coordinator.Run(h, caller, args, w) })
 		},
 	}
 }
 
 // feedCreate implements FEED.CREATE. It succeeds if the same feed exists, so applications can run it at each start.
-func feedCreate(s *searchcommands.Service, c searchcommands.Caller, args [][]byte, w *resp.Writer) error {
+func feedCreate(s *coordinator.Service, c coordinator.Caller, args [][]byte, w *resp.Writer) error {
 	d, adopt, err := parseFeed(c.DB, args)
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func feedCreate(s *searchcommands.Service, c searchcommands.Caller, args [][]byt
 }
 
 // feedAlter implements FEED.ALTER. The options that are not given keep their values.
-func feedAlter(s *searchcommands.Service, c searchcommands.Caller, args [][]byte, w *resp.Writer) error {
+func feedAlter(s *coordinator.Service, c coordinator.Caller, args [][]byte, w *resp.Writer) error {
 	f, err := findFeed(s, c, args[1])
 	if err == nil {
 		err = parseFeedLimits(&f.FeedDefinition, args)
@@ -103,7 +103,7 @@ func feedAlter(s *searchcommands.Service, c searchcommands.Caller, args [][]byte
 }
 
 // findFeed returns a feed of the caller's database.
-func findFeed(s *searchcommands.Service, c searchcommands.Caller, name []byte) (*feeds.Feed, error) {
+func findFeed(s *coordinator.Service, c coordinator.Caller, name []byte) (*feeds.Feed, error) {
 	list, err := s.Feeds(c)
 	if err != nil {
 		return nil, err
@@ -149,7 +149,7 @@ func adoptionDenial(limits string, streams []string) string {
 	return ""
 }
 
-func feedDrop(s *searchcommands.Service, c searchcommands.Caller, args [][]byte, w *resp.Writer) error {
+func feedDrop(s *coordinator.Service, c coordinator.Caller, args [][]byte, w *resp.Writer) error {
 	dropped, err := s.DropFeed(c, args[1])
 	switch {
 	case err != nil:
@@ -161,7 +161,7 @@ func feedDrop(s *searchcommands.Service, c searchcommands.Caller, args [][]byte,
 	return nil
 }
 
-func feedList(s *searchcommands.Service, c searchcommands.Caller, _ [][]byte, w *resp.Writer) error {
+func feedList(s *coordinator.Service, c coordinator.Caller, _ [][]byte, w *resp.Writer) error {
 	list, err := s.Feeds(c)
 	if err != nil {
 		return err
@@ -173,7 +173,7 @@ func feedList(s *searchcommands.Service, c searchcommands.Caller, _ [][]byte, w 
 	return nil
 }
 
-func feedInfo(s *searchcommands.Service, c searchcommands.Caller, args [][]byte, w *resp.Writer) error {
+func feedInfo(s *coordinator.Service, c coordinator.Caller, args [][]byte, w *resp.Writer) error {
 	f, err := findFeed(s, c, args[1])
 	if err != nil {
 		return err
@@ -224,7 +224,7 @@ func boolInt(b bool) int64 {
 // infoFeeds writes the Feeds section, with one line for each feed. It covers the shards that this node leads, and
 // the databases of the viewer.
 func infoFeeds(f *infoSnapshot, b *infoText) {
-	list := slices.DeleteFunc(slices.Clone(f.process.search.FeedWatcher.Led()), func(feed feeds.Feed) bool { return f.viewer.hides(feed.DB, feed.Name) })
+	list := slices.DeleteFunc(slices.Clone(f.process.coordinator.FeedWatcher.Led()), func(feed feeds.Feed) bool { return f.viewer.hides(feed.DB, feed.Name) })
 	b.int("feeds", int64(len(list)))
 	for i, feed := range list {
 		var sum keyspace.FeedStreamStatus

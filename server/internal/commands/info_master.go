@@ -1,7 +1,7 @@
 package commands
 
 import (
-	"github.com/larder-db/larder/server/internal/searchcommands"
+	"github.com/larder-db/larder/server/internal/coordinator"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -32,14 +32,14 @@ func (f *infoSnapshot) eachCountedShard(visit func(*node.Shard)) {
 }
 
 // keyCounts returns the counts for INFO keyspace.
-func (f *infoSnapshot) keyCounts() searchcommands.KeyCounts {
+func (f *infoSnapshot) keyCounts() coordinator.KeyCounts {
 	switch {
 	case f.describesMaster():
-		counts := searchcommands.KeyCounts{}
-		f.eachCountedShard(func(sh *node.Shard) { counts.Add(searchcommands.CountsOf(new(sh.Summary().Stats))) })
+		counts := coordinator.KeyCounts{}
+		f.eachCountedShard(func(sh *node.Shard) { counts.Add(coordinator.CountsOf(new(sh.Summary().Stats))) })
 		return counts
 	case f.viewer.user != nil && f.host.Node.Routing.Load().Sharded(): // metrics describe only this node
-		return f.process.search.CountKeys()
+		return f.process.coordinator.CountKeys()
 	}
-	return searchcommands.CountsOf(&f.memory.Keys)
+	return coordinator.CountsOf(&f.memory.Keys)
 }

@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/server/internal/searchcommands"
+	"github.com/larder-db/larder/server/internal/coordinator"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session"
 )
 
 // Process is the process-wide state of the server commands.
 type Process struct {
-	search *searchcommands.Service // see StartSearch
+	coordinator *coordinator.Service // see StartCoordinator
 
 	// SkipShutdownDelay, if set, is called by SHUTDOWN NOW.
 	SkipShutdownDelay func()

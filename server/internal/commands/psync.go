@@ -13,7 +13,7 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/searchcommands"
+	"github.com/larder-db/larder/server/internal/coordinator"
 	"github.com/larder-db/larder/server/internal/work"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -247,8 +247,8 @@ func (f *replicaSender) writeRDB(file io.Writer, header string, deadlines *field
 	}
 	defer f.shard.Unuse()
 	keys := f.shard.Engine.Keys()
-	indexes := searchcommands.Definitions(f.shard)
-	searchcommands.WarnNotReplicated(f.logger, indexes)
+	indexes := coordinator.Definitions(f.shard)
+	coordinator.WarnNotReplicated(f.logger, indexes)
 	return command.SaveForReplica(keys, func() { f.backlog.attach(f.replica, keys) }, func() (*rdb.FileWriter, error) {
 		if _, err := fmt.Fprintf(f.stream, "+FULLRESYNC %s %d\r\n%s", f.replica.id, f.replica.sentOffset, header); err != nil {
 			return nil, err

@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/searchcommands"
+	"github.com/larder-db/larder/server/internal/coordinator"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
 )
@@ -21,13 +21,13 @@ type searchOption struct {
 
 func searchOptions(v *config.Values) []searchOption {
 	return []searchOption{
-		{"CURSOR_MAX_IDLE", strconv.FormatInt(searchcommands.MaxCursorIdle.Milliseconds(), 10), ""},
+		{"CURSOR_MAX_IDLE", strconv.FormatInt(coordinator.MaxCursorIdle.Milliseconds(), 10), ""},
 		{"DEFAULT_DIALECT", strconv.Itoa(v.SearchDialect), "search-default-dialect"},
 		{"MAXAGGREGATERESULTS", "unlimited", ""},
 		{"MAXEXPANSIONS", "unlimited", ""},
 		{"MAXPREFIXEXPANSIONS", "unlimited", ""},
-		{"MAXSEARCHRESULTS", strconv.Itoa(searchcommands.MaxResults), ""},
-		{"MINPREFIX", strconv.Itoa(searchcommands.MinPrefixBytes), ""},
+		{"MAXSEARCHRESULTS", strconv.Itoa(coordinator.MaxResults), ""},
+		{"MINPREFIX", strconv.Itoa(coordinator.MinPrefixBytes), ""},
 		{"ON_TIMEOUT", "fail", ""},
 		{"TIMEOUT", strconv.FormatInt(v.SearchTimeoutMillis, 10), "search-timeout"},
 	}

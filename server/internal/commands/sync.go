@@ -15,7 +15,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/rdb"
-	"github.com/larder-db/larder/server/internal/searchcommands"
+	"github.com/larder-db/larder/server/internal/coordinator"
 	"github.com/larder-db/larder/server/internal/work"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -235,7 +235,7 @@ func writeRDB(to io.Writer, shards []*node.Shard, mustLead bool, options session
 		o := sh.Engine.Keys().Ownership()
 		return o.ByDatabase() && !o.Of(keyspace.IndexedDB).OwnsAny()
 	})
-	for _, d := range searchcommands.Definitions(indexed...) {
+	for _, d := range coordinator.Definitions(indexed...) {
 		err = errors.Join(err, f.Index(d.Spec))
 	}
 	for _, l := range libraries {

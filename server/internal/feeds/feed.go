@@ -1,5 +1,5 @@
 // Package feeds watches the change feeds of a node's shards, and enforces the limits that no write does: quotas, and the trimming
-// of feeds that exceed them. Package keyspace records the changes, and package searchcommands carries the requests to other nodes.
+// of feeds that exceed them. Package keyspace records the changes, and package coordinator carries the requests to other nodes.
 package feeds
 
 import (

@@ -1,6 +1,6 @@
 // Package gather runs a request on several shards: it divides the request into parts, issues them in rounds, checks that they cover
 // their slots, and merges their replies. It does no I/O. The caller carries each part to its shard: over the client's upstreams,
-// to a local replica in cluster mode, or as a request of package searchcommands. Package route decides which requests are split.
+// to a local replica in cluster mode, or as a request of package coordinator. Package route decides which requests are split.
 package gather
 
 import (

@@ -1,4 +1,4 @@
-package searchcommands
+package coordinator
 
 import (
 	"math"

@@ -1,5 +1,6 @@
-// Package searchcommands implements the FT.* commands. The node that receives a command coordinates it: it sends a request to
-// the leader of every shard, and merges the responses. Package replica executes the requests.
+// Package coordinator implements the commands for which the receiving node sends a request to the leaders of shards, and merges
+// the responses: FT.*, FEED.*, CACHE.PURGE, CACHE.LIST and the key counts of INFO. They share one protocol between nodes.
+// Package replica executes the requests of FT.*.
 //
 //	service.go      the state of a node
 //	request.go      the messages between a coordinator and a shard
@@ -22,7 +23,7 @@
 //	feeds.go        creating, dropping and listing the change feeds of all shards
 //	key_counts.go   INFO keyspace for several shards
 //	cache.go        CACHE.PURGE and CACHE.LIST for several shards
-package searchcommands
+package coordinator
 
 import (
 	"context"
@@ -41,7 +42,7 @@ import (
 // MaxTimeout is the longest time that a query may take. A timeout of 0 stands for it.
 const MaxTimeout = 10 * time.Minute
 
-// Service runs the search commands of a node.
+// Service coordinates the commands of a node, and serves the requests of others.
 type Service struct {
 	host    *session.Host
 	ctx     context.Context // ends with Stop

@@ -1,4 +1,4 @@
-package searchcommands
+package coordinator
 
 import (
 	"github.com/larder-db/larder/search/aggregate"

@@ -2,11 +2,12 @@ package node
 
 import (
 	"errors"
+	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 )
 
@@ -23,7 +24,7 @@ const (
 
 // replayHintsPath returns the path of a shard's hints, or "" if it keeps none.
 func (n *Node) replayHintsPath(o *ShardOptions) string {
-	if o.isMeta || n.options.Files != nil {
+	if o.isMeta {
 		return ""
 	}
 	return filepath.Join(n.config.Load().Dir, o.dirName, replayHintsName)
@@ -40,7 +41,12 @@ func (sh *Shard) loadReplayHints(path string) {
 }
 
 func (sh *Shard) readReplayHints(path string) error {
-	encoded, err := os.ReadFile(path)
+	f, err := sh.Node.files().Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	encoded, err := io.ReadAll(f)
 	if err != nil {
 		return err
 	}
@@ -76,7 +82,7 @@ func (sh *Shard) saveReplayHints(path string) {
 		delay := replayHintsInterval
 		if !sh.Group.IsSoleVoter() {
 			delay = replayHintsPause
-		} else if err := overwriteFile(path, encoded); err != nil {
+		} else if err := overwriteFile(sh.Node.files(), path, encoded); err != nil {
 			sh.Node.log.Debug("cannot save the hints for a replay", "shard", sh.ID, "error", err)
 			delay = replayHintsPause
 		}
@@ -89,11 +95,11 @@ func (sh *Shard) saveReplayHints(path string) {
 }
 
 // overwriteFile writes the start of a file. It does not truncate the file, after which some file systems flush it.
-func overwriteFile(path string, b []byte) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+func overwriteFile(files vfs.FS, path string, b []byte) error {
+	f, err := files.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(b)
+	_, err = f.WriteAt(b, 0)
 	return errors.Join(err, f.Close())
 }

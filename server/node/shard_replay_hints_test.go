@@ -37,7 +37,7 @@ func TestReplayHintsNeedTheirEntries(t *testing.T) {
 	b.AddWrite(command.Lookup([]byte("SADD")), 0, [][]byte{[]byte("SADD"), []byte("set"), []byte("member")})
 	entry, path := b.Seal(engine.Header{Clock: 1}), filepath.Join(t.TempDir(), replayHintsName)
 	crashed := openEngine()
-	check(errors.Join(crashed.Apply(1, term, entry, nil), overwriteFile(path, crashed.AppendReplayHints(nil))))
+	check(errors.Join(crashed.Apply(1, term, entry, nil), overwriteFile(vfs.Default, path, crashed.AppendReplayHints(nil))))
 
 	for name, c := range map[string]struct {
 		log    []*raft.Log

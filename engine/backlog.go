@@ -40,16 +40,12 @@ type backlog struct {
 
 	entries []deferredEntry
 	slots   [][]deferredCommand      // indexed by slot; nil if the backlog is empty
-	left    int                      // number of slots with deferred commands, in memory or spilled
+	left    int                      // number of slots with deferred commands
 	used    [keyspace.Databases]bool // databases that the deferred commands use
 	bytes   int64                    // memory charged for the entries
 	window  []deferredEntry          // buffer of applyLocked
 	fetched byte                     // keeps the compiler from eliminating the prefetching loads in apply
 	err     error                    // a deferred command has failed, so the state does not match the log
-
-	spill       *backlogSpill // nil unless the entries have exceeded their memory
-	spillFailed bool
-	spillBytes  atomic.Int64 // size of the spill's file
 }
 
 // deferralLimit defines which entries may be deferred: those with an index <= until whose Origin.Node differs from opening.
@@ -114,6 +110,14 @@ func isDeferrable(args [][]byte, keepsSmall bool) bool {
 	return !slices.ContainsFunc(args[1:], func(a []byte) bool { return len(a) > keyspace.MaxWholeString })
 }
 
+// backlogLimit returns the memory that the deferred entries may take. Further ones are applied at once. It needs no lock.
+func (e *Engine) backlogLimit() int64 {
+	if budget := e.keys.Budget(); budget > 0 {
+		return min(maxBacklogBytes, budget/backlogShare)
+	}
+	return maxBacklogBytes
+}
+
 // tryDefer adds an entry to the backlog and advances the applied index, if all its commands are deferrable and the backlog has
 // room. It reports whether it did so.
 func (e *Engine) tryDefer(index, term uint64, h Header, commands []byte) bool {
@@ -136,18 +140,8 @@ func (e *Engine) tryDefer(index, term uint64, h Header, commands []byte) bool {
 	}
 	e.keys.Lock()
 	defer e.keys.Unlock()
-	if e.keys.Feeds() != feeds { // they were read during reloadFromLog
-		return false
-	}
-	maxBytes := int64(maxBacklogBytes)
-	if budget := e.keys.Budget(); budget > 0 {
-		maxBytes = min(maxBytes, budget/backlogShare)
-	}
 	size := int64(len(commands) + entryOverhead + commandOverhead*len(b.offsets))
-	if !e.keys.MayWait() || b.err != nil || size > maxBytes {
-		return false
-	}
-	if b.bytes+size > maxBytes && !b.spillLocked() {
+	if !e.keys.MayWait() || b.err != nil || b.bytes+size > e.backlogLimit() {
 		return false
 	}
 	b.lastNotDeferred.Store(false)
@@ -183,16 +177,14 @@ func (b *backlog) releaseIfEmptyLocked() {
 		return
 	}
 	b.entries, b.slots, b.bytes, b.used = nil, nil, 0, [keyspace.Databases]bool{}
-	b.spill.close()
-	b.spillBytes.Store(0)
-	b.spill, b.window = nil, nil
+	b.window = nil
 	b.waiting.Store(false)
 	b.engine.keys.SetBacklog(nil)
 }
 
 // holdsSlot reports whether a slot has deferred commands.
 func (b *backlog) holdsSlot(slot uint16) bool {
-	return b.slots != nil && (len(b.slots[slot]) > 0 || len(b.spill.loaded(slot)) > 0 || b.spill.hasUnloaded(slot))
+	return b.slots != nil && len(b.slots[slot]) > 0
 }
 
 // single returns the entry of a command, without the commands that precede it.
@@ -202,16 +194,10 @@ func (b *backlog) single(c deferredCommand) deferredEntry {
 	return x
 }
 
-// nextCommands returns the deferred commands of a slot in log order, up to the first that is only in the spill's file. Each is the
-// first of its deferredEntry.
+// nextCommands returns the deferred commands of a slot in log order. Each is the first of its deferredEntry.
 func (b *backlog) nextCommands(slot uint16) iter.Seq[deferredEntry] {
 	return func(yield func(deferredEntry) bool) {
-		for _, x := range b.spill.loaded(slot) {
-			if !yield(x) {
-				return
-			}
-		}
-		if b.slots == nil || b.spill.hasUnloaded(slot) {
+		if b.slots == nil {
 			return
 		}
 		for _, c := range b.slots[slot] {
@@ -220,22 +206,6 @@ func (b *backlog) nextCommands(slot uint16) iter.Seq[deferredEntry] {
 			}
 		}
 	}
-}
-
-// removeNext removes the first n of nextCommands.
-func (b *backlog) removeNext(slot uint16, n int) {
-	if loaded := b.spill.loaded(slot); len(loaded) > 0 {
-		b.spill.slots[slot].loaded, n = dropFirst(loaded, n), max(n-len(loaded), 0)
-	}
-	b.slots[slot] = dropFirst(b.slots[slot], n)
-}
-
-// dropFirst returns a list without its first n elements. An empty result is nil, and so keeps no memory.
-func dropFirst[T any](list []T, n int) []T {
-	if n >= len(list) {
-		return nil
-	}
-	return list[n:]
 }
 
 // Holds implements keyspace.Backlog.
@@ -293,27 +263,18 @@ func (e *Engine) SettleSome() (more bool, err error) {
 	return len(then) > 0, b.settleSlots(slots)
 }
 
-// settleSlots applies all deferred commands of the given slots, and overwrites the list. It releases the lock between steps.
+// settleSlots applies all deferred commands of the given slots. It releases the lock between steps.
 func (b *backlog) settleSlots(slots []uint16) error {
-	ks := b.engine.keys
 	for chunk := range slices.Chunk(slots, settleBatchSlots) {
-		for len(chunk) > 0 {
-			if err := b.settleNext(chunk); err != nil {
-				return err
-			}
-			ks.RLock()
-			chunk = slices.DeleteFunc(chunk, func(slot uint16) bool { return !b.holdsSlot(slot) })
-			ks.RUnlock()
+		if err := b.settleBatch(chunk); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// settleNext applies the deferred commands of the slots, except spilled ones that exceed maxLoadedBytes, and those that follow them.
-func (b *backlog) settleNext(slots []uint16) error {
-	if err := b.loadSpilled(slots); err != nil {
-		return err
-	}
+// settleBatch is settleSlots for slots whose keys are fetched together.
+func (b *backlog) settleBatch(slots []uint16) error {
 	if err := b.fetch(slots); err != nil {
 		return err
 	}
@@ -394,7 +355,7 @@ func (b *backlog) visit(slot uint16, defersLookups bool, fn func(k keyspace.Key,
 	}
 }
 
-// applyLocked applies up to settleStep of nextCommands, and reports whether more of those may remain.
+// applyLocked applies up to settleStep of nextCommands, and reports whether more remain.
 func (b *backlog) applyLocked(slot uint16) (more bool, err error) {
 	if !b.holdsSlot(slot) || b.err != nil {
 		return false, b.err
@@ -413,10 +374,11 @@ func (b *backlog) applyLocked(slot uint16) (more bool, err error) {
 			return false, b.err
 		}
 	}
-	b.removeNext(slot, len(b.window))
+	b.slots[slot] = b.slots[slot][len(b.window):]
 	if b.holdsSlot(slot) {
-		return len(b.window) == settleStep, nil
+		return true, nil
 	}
+	b.slots[slot] = nil
 	b.left--
 	b.releaseIfEmptyLocked()
 	return false, nil

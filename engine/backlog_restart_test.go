@@ -1,14 +1,10 @@
 package engine
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -84,167 +80,29 @@ func (l *crashedLog) compare(t *testing.T, e *testEngine) {
 	compareRanges(t, l.original.Keys(), e.Keys(), "the replay")
 }
 
-const spillingEntries = 100
-
-// newSpillingLog returns a log whose backlog takes several runs with spillingOptions.
-func newSpillingLog(t *testing.T) *crashedLog {
+func TestEntriesBeyondTheBacklogAreAppliedAtOnce(t *testing.T) {
+	const entries, perEntry = 100, 50
 	l := newCrashedLog(t)
-	l.addSpilling()
-	return l
-}
-
-func (l *crashedLog) addSpilling() {
-	const perEntry = 50
-	for i := range spillingEntries {
+	for i := range entries {
 		lines := []string{fmt.Sprint("SET {big}", i%7, " ", strings.Repeat("v", 20_000+i)), fmt.Sprint("PEXPIRE {big}", i%5, " 100000")}
 		for j := range perEntry {
 			lines = append(lines, fmt.Sprint("INCRBY count", (i*j)%300, " ", i), fmt.Sprint("SET last", j, " ", i))
 		}
 		l.add(lines...)
 	}
-}
-
-func spillingOptions(dir string) Options {
 	o := testOptions(vfs.NewMem())
-	o.Budget, o.SpillDir = 2<<20, dir
-	o.freeSpace = func(string) (int64, error) { return 1 << 40, nil }
-	return o
-}
-
-// A backlog that exceeds its memory continues in a file. Without that file, the replay applies the entries at once.
-func TestBacklogSpills(t *testing.T) {
-	l := newSpillingLog(t)
-	for name, dir := range map[string]string{"with a file": t.TempDir(), "without a file": filepath.Join(t.TempDir(), "missing")} {
-		t.Run(name, func(t *testing.T) {
-			o := spillingOptions(dir)
-			e := l.replay(t, o, nil)
-			if applied := e.done.commands.Load(); (applied == 0) != (name == "with a file") || e.backlog.bytes > o.Budget/backlogShare {
-				t.Errorf("%d commands have been applied, and the backlog takes %d bytes", applied, e.backlog.bytes)
-			}
-			if size := e.BacklogFileBytes(); (size > 0) != (name == "with a file") {
-				t.Errorf("the file has %d bytes", size)
-			}
-			e.want(fmt.Sprint(":", spillingEntries), "INCR", "last3")
-			l.original.do("INCR", "last3")
-			if name == "with a file" && !e.Behind() {
-				t.Error("one write has applied the whole backlog")
-			}
-			l.compare(t, e)
-			l.original.do("DECR", "last3")
-			if e.backlog.spill != nil || e.BacklogFileBytes() != 0 {
-				t.Error("the file is still open")
-			}
-		})
+	o.Budget = 2 << 20
+	var peak int64
+	l.afterEntry = func(e *testEngine) { peak = max(peak, e.backlog.bytes) }
+	e := l.replay(t, o, nil)
+	if applied := e.done.commands.Load(); applied == 0 || peak == 0 || peak > o.Budget/backlogShare {
+		t.Errorf("%d commands have been applied, and the backlog has taken %d bytes", applied, peak)
 	}
-}
-
-func TestBacklogFileLeavesFreeSpace(t *testing.T) {
-	l := newSpillingLog(t)
-	for _, room := range []int64{0, 2 << 20} {
-		var size int64
-		l.afterEntry = func(e *testEngine) { size = max(size, e.BacklogFileBytes()) }
-		o := spillingOptions(t.TempDir())
-		o.freeSpace = func(string) (int64, error) { return spillReserve + room - size, nil }
-		e := l.replay(t, o, nil)
-		if size > room/2 || (size > 0) != (room > 0) {
-			t.Errorf("with %d bytes beyond the reserve, the file has taken %d", room, size)
-		}
-		l.compare(t, e)
+	if _, replay := e.ReplayCost(); e.RestartCost(true) < replay/2 {
+		t.Errorf("a restart is estimated at %v, although most of the replay's %v cannot be deferred", e.RestartCost(true), replay)
 	}
-}
-
-// The file fails during the replay, so that later writes to it may fail too, or after it.
-func TestBacklogSurvivesItsFile(t *testing.T) {
-	l := newSpillingLog(t)
-	for name, breakFile := range map[string]func(s *backlogSpill) error{
-		"closed":    func(s *backlogSpill) error { return s.file.Close() },
-		"truncated": func(s *backlogSpill) error { return s.file.Truncate(s.size / 2) },
-		"changed": func(s *backlogSpill) error {
-			slot := keyspace.Slot([]byte("big"))
-			_, err := s.file.WriteAt([]byte("x"), int64(s.runs[0].starts[slot])+1000) // within a value
-			return err
-		},
-	} {
-		for _, at := range []uint64{spillingEntries / 2, spillingEntries} {
-			t.Run(fmt.Sprint(name, " after entry ", at), func(t *testing.T) {
-				l.afterEntry = func(e *testEngine) {
-					if e.AppliedIndex() != at {
-						return
-					}
-					if err := breakFile(e.backlog.spill); err != nil {
-						t.Fatal(err)
-					}
-				}
-				e := l.replay(t, spillingOptions(t.TempDir()), nil)
-				var settling sync.WaitGroup
-				var errs [3]error
-				for i := range errs {
-					settling.Go(func() { errs[i] = e.Settle() })
-				}
-				settling.Wait()
-				if err := errors.Join(errs[:]...); err != nil || !e.backlog.spillFailed || e.Behind() || e.BacklogFileBytes() != 0 {
-					t.Fatalf("Settle returned %v, and left a file of %d bytes; a failure was noticed: %t", err, e.BacklogFileBytes(), e.backlog.spillFailed)
-				}
-				l.compare(t, e)
-				e.want(fmt.Sprint(":", spillingEntries), "INCR", "last3")
-				e.commit()
-			})
-		}
-	}
-}
-
-// waitsToDefer reports whether a goroutine in tryDefer has examined its entry, and is taking the lock.
-func waitsToDefer() bool {
-	stacks := make([]byte, 1<<20)
-	for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
-		if strings.Contains(stack, "(*Engine).tryDefer(") && strings.Contains(stack, "(*Keyspace).Lock(") {
-			return true
-		}
-	}
-	return false
-}
-
-// A checkpoint drains the backlog while the replay continues. During the reload, the feed does not exist yet.
-func TestReloadHidesNoFeedFromTheReplay(t *testing.T) {
-	l := newCrashedLog(t)
-	var create Batch
-	addTo(&create, 0, byteArgs(createFeed(testFeed("changes", "order:"))...))
-	l.addBatch(&create)
-	l.addSpilling()
-	l.add("SET order:1 paid")
-
-	var settling sync.WaitGroup
-	l.afterEntry = func(e *testEngine) {
-		if e.AppliedIndex() != uint64(len(l.entries)-1) {
-			return
-		}
-		if err := e.backlog.spill.file.Close(); err != nil {
-			t.Fatal(err)
-		}
-		reloading, notify := context.WithCancel(t.Context())
-		e.SetHistory(func(from, to uint64, apply func(index, term uint64, entry []byte) error) (err error) {
-			notify()
-			for !waitsToDefer() {
-				runtime.Gosched()
-			}
-			for index := from + 1; index <= to && err == nil; index++ {
-				err = apply(index, 1, l.entries[index-1])
-			}
-			return err
-		})
-		settling.Go(func() {
-			defer notify()
-			if err := e.Settle(); err != nil {
-				t.Error(err)
-			}
-		})
-		<-reloading.Done()
-	}
-	e := l.replay(t, spillingOptions(t.TempDir()), nil)
-	settling.Wait()
-	if !e.backlog.lastNotDeferred.Load() {
-		t.Error("a write that the feed records was deferred")
-	}
+	e.want(fmt.Sprint(":", entries), "INCR", "last3")
+	l.original.do("INCR", "last3")
 	l.compare(t, e)
 }
 

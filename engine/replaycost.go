@@ -81,6 +81,9 @@ func (e *Engine) RestartCost(defers bool) time.Duration {
 		return all
 	}
 	eager := min(done.eager-saved.eager+min(done.hinted-saved.hinted, unhintedCommands), n)
+	if size, limit := done.bytes-saved.bytes+n*commandOverhead, e.backlogLimit(); size > limit {
+		eager = max(eager, n-int64(float64(n)*float64(limit)/float64(size)))
+	}
 	settled := float64(float64(n-eager) * min(float64(eager)/front.Slots, 1)) // an eager command needs the backlog of its slot
 	share := (float64(eager) + settled) / float64(n)
 	reading := time.Duration(n)*deferredCommandCost + time.Duration(done.bytes-saved.bytes)*deferredByteCost

@@ -355,18 +355,6 @@ func (ks *Keyspace) resetState(before, after func() error) error {
 	if err := before(); err != nil {
 		return err
 	}
-	return ks.resetStateLocked(after)
-}
-
-// ReloadLocked is Reload for a backlog that has lost commands, and so cannot be applied first. It interrupts the views. The caller
-// has called Lock, and no checkpoint is in progress.
-func (ks *Keyspace) ReloadLocked(replay func() error) error {
-	ks.front.InterruptViews()
-	return ks.resetStateLocked(replay)
-}
-
-// resetStateLocked rebuilds the state from the store, and calls after.
-func (ks *Keyspace) resetStateLocked(after func() error) error {
 	if err := ks.returnToCheckpointLocked(); err != nil {
 		return err
 	}

@@ -17,7 +17,6 @@ func (mgr *Manager) observeUsage() (u governor.Usage) {
 		m := sh.Engine.Store().Metrics()
 		transient := min(m.TransientBytes+sh.space.pinned.Load(), m.DiskBytes)
 		u.Stores, u.Transient = u.Stores+m.DiskBytes-transient, u.Transient+transient
-		u.Transient += sh.Engine.BacklogFileBytes()
 		u.Search += sh.Search.DiskBytes()
 	})
 	u.Log = mgr.AOF.Stats().Bytes

@@ -2,13 +2,11 @@ package engine
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"runtime"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 )
 
@@ -111,47 +109,6 @@ func BenchmarkCollectionRead(b *testing.B) {
 				c.fill(args, uint64(i))
 				if outcome, err := r.Do(desc, 0, args, reply.Discard); outcome != Answered || err != nil {
 					b.Fatal(outcome, err)
-				}
-			}
-		})
-	}
-}
-
-// BenchmarkPipelinedMemberReads measures SISMEMBER in a set that exceeds the CPU's caches, with and without the descent of a window of
-// commands to their leaves.
-func BenchmarkPipelinedMemberReads(b *testing.B) {
-	const members = 4 << 20
-	e := openTest(b, vfs.NewMem())
-	defer e.close()
-	batch, add := Batch{Replies: silent{}}, lookup("SADD")
-	for i := range members {
-		batch.AddWrite(add, 0, byteArgs("SADD", "s", fmt.Sprintf("member:%09d", i)))
-		if batch.Writes() == benchBatch || i == members-1 {
-			e.applyBench(b, &batch)
-		}
-	}
-	desc, window := lookup("SISMEMBER"), make([][][]byte, keyspace.Window)
-	for i := range window {
-		window[i] = byteArgs("SISMEMBER", "s", "")
-	}
-	for _, c := range []struct {
-		name         string
-		expectedArgs int
-	}{{"keys", 2}, {"descent", 3}} {
-		b.Run(c.name, func(b *testing.B) {
-			r, random := e.NewReader(), rand.New(rand.NewPCG(1, 1))
-			r.Begin(1, 1)
-			defer r.End()
-			for b.Loop() {
-				for _, args := range window {
-					args[2] = fmt.Appendf(args[2][:0], "member:%09d", random.IntN(members))
-					r.Expect(desc, 0, args[:c.expectedArgs])
-				}
-				r.Approach()
-				for _, args := range window {
-					if outcome, err := r.Do(desc, 0, args, reply.Discard); outcome != Answered || err != nil {
-						b.Fatal(outcome, err)
-					}
 				}
 			}
 		})

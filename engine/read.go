@@ -37,7 +37,7 @@ func (r *Reader) Begin(now int64, seed uint64) {
 // Expect announces a command that will run soon, so that Approach can prefetch its key. It is called between Begin and End.
 func (r *Reader) Expect(cmd *command.Command, db int, args [][]byte) {
 	if at := cmd.FirstKey(); at > 0 && at < len(args) {
-		r.tx.Expect(db, args[at], args[at+1:])
+		r.tx.Expect(db, args[at])
 	}
 }
 

@@ -26,7 +26,7 @@ func TestPrefetchedKeyThatMoves(t *testing.T) {
 	defer c.Cancel()
 	h.write(func(tx *Tx) {
 		for _, key := range []string{"h", "other", "h"} {
-			tx.Expect(0, []byte(key), nil)
+			tx.Expect(0, []byte(key))
 		}
 		tx.Approach()
 		want := bytes.Repeat([]byte("new"), 10)
@@ -96,7 +96,7 @@ func TestPrefetchedMembersMatchModel(t *testing.T) {
 				for i := range steps {
 					steps[i] = step{r.IntN(len(keys)), r.IntN(3)}
 					members[i] = fmt.Append(nil, "m", r.IntN(sizes[steps[i].set]))
-					tx.Expect(0, []byte(keys[steps[i].set]), [][]byte{members[i]})
+					tx.Expect(0, []byte(keys[steps[i].set]))
 				}
 				tx.Approach()
 				for i, s := range steps {

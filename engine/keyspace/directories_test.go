@@ -45,8 +45,8 @@ func checkWindow(h *testKeyspace, model map[int]string, from int) (cold int) {
 	defer h.RUnlock()
 	var tx Tx
 	tx.Begin(h.Keyspace, Reading, 0, h.now, 1)
-	for i := from; i < from+Window; i++ {
-		tx.Expect(0, directoryKey, [][]byte{directoryField(i)})
+	for range Window {
+		tx.Expect(0, directoryKey)
 	}
 	tx.Approach()
 	for i := from; i < from+Window; i++ {

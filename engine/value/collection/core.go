@@ -392,3 +392,14 @@ func (s chunk) cloneElements() [][]byte {
 	}
 	return out
 }
+
+// TopNode returns the collection number and the root node of the first tree, given the entry of a large collection. ok is
+// false if there is no such tree.
+func TopNode(entry []byte) (collection uint64, id uint32, ok bool) {
+	if len(entry) < rootSize {
+		return 0, 0, false
+	}
+	var r root
+	r.read(entry)
+	return r.collection, r.roots[0], r.heights[0] > 0
+}

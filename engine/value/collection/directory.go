@@ -232,7 +232,7 @@ func (t *tree) getFromDirectory(dir *directory, q *searchKey) (e []byte, found, 
 		return nil, false, false
 	}
 	leaf := chunk(node[1:])
-	if t.root.exceedsCache() && t.home.PathTo(q.major) == 0 { // with a path, a Descent has prefetched the elements
+	if t.root.exceedsCache() {
 		leaf.prefetchAround(q.major, minMajor, maxMajor)
 	}
 	at, found := t.search(leaf, q, minMajor, maxMajor)
@@ -241,15 +241,3 @@ func (t *tree) getFromDirectory(dir *directory, q *searchKey) (e []byte, found, 
 	}
 	return nil, false, 0 < at && at < leaf.count()
 }
-
-// Skip advances a descent for a read directly to its leaf, if the collection's directory has an entry for it. Node may
-// then be wrong, or not exist.
-func (d *Descent) Skip(ds *Directories) {
-	if id, minMajor, maxMajor, ok := ds.of(d.Collection).find(d.searchKey.major); ok {
-		d.Node, d.minMajor, d.maxMajor, d.pagesLeft = id, minMajor, maxMajor, 0
-		d.Path = skippedPath
-	}
-}
-
-// skippedPath is the Path of a descent that read no pages. It is not 0, which would mean that there was no descent.
-const skippedPath = ^Path(0)

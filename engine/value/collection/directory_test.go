@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -129,25 +128,6 @@ func TestDirectoryFollowsSplits(t *testing.T) {
 		for i := n; i < n+directoryFields/5; i++ {
 			h.Set(directoryField(i), []byte(directoryValue(i)))
 		}
-	}
-}
-
-func TestDescentSkipsToTheLeaf(t *testing.T) {
-	dirs := &Directories{}
-	h, home := newDirectoryHash(t, dirs, 1)
-	readFields(t, home, directoryFields)
-	readFields(t, home, directoryFields)
-	tree, right := h.tree(), 0
-	for i := range directoryFields {
-		q := h.hashKey(directoryField(i))
-		d, _ := Descend(value.Hash, home.enc, home.root, q.member, q.major)
-		d.Skip(dirs)
-		if pos, _ := tree.seek(&q); d.AtLeaf() && d.Node == pos.leaf {
-			right++
-		}
-	}
-	if want := directoryFields * 9 / 10; right < want {
-		t.Errorf("%d descents skipped to their leaf, want at least %d", right, want)
 	}
 }
 

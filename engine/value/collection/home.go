@@ -84,9 +84,6 @@ type Home interface {
 	// PeekNode fills dst with the bytes of a node from an offset on, and with zeros beyond its end. It returns false if the caller has to use Node instead.
 	PeekNode(dst []byte, id uint32, offset int) bool
 
-	// PathTo returns the path of a descent to a member with this hash, or 0 if none is known.
-	PathTo(hash uint64) Path
-
 	// RecycleLeaf reports that an iteration has left a leaf, so a copy of it can be reused.
 	// Only the iteration's caller may still have slices of it.
 	RecycleLeaf(id uint32)

@@ -108,7 +108,6 @@ func (m *memHome) Directories() *Directories         { return nil }
 func (m *memHome) DirectoryLimit() int64             { return 0 }
 func (m *memHome) KeepsNodes() bool                  { return false }
 func (m *memHome) PeekNode([]byte, uint32, int) bool { return false }
-func (m *memHome) PathTo(uint64) Path                { return 0 }
 func (m *memHome) RecycleLeaf(uint32)                {}
 func (m *memHome) CursorGroupBits() uint             { return 0 }
 func (m *memHome) Scratch() scratch.Space            { return scratch.Space{} }

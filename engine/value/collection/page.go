@@ -87,12 +87,6 @@ func (p page) find(q *searchKey) int {
 	return p.findByPrefix(low, q)
 }
 
-// covers reports whether major lies strictly between the majors that bound child i. If so, find would return i.
-func (p page) covers(i int, major uint64) bool {
-	n := p.children()
-	return i < n && (i == 0 || p.major(i) < major) && (i == n-1 || major < p.major(i+1))
-}
-
 // findByPrefix completes find if last, the last child whose major is not greater than q's, has q's major and a greater
 // prefix. It searches the children before last, comparing prefixes where the majors are equal.
 func (p page) findByPrefix(last int, q *searchKey) int {

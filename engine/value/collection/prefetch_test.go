@@ -52,7 +52,7 @@ func TestPrefetchedOffsetIsNearElement(t *testing.T) {
 		if !found {
 			t.Fatalf("%s is missing", q.member)
 		}
-		_, at := descend(m, value.Hash, q.member)
+		at := pos.chunk.prefetchAround(q.major, pos.minMajor, pos.maxMajor)
 		if from, _ := pos.chunk.span(pos.at); max(at-from, from-at) > 500 {
 			far++
 		}

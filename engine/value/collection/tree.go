@@ -69,21 +69,15 @@ func (t *tree) pageOf(id uint32) page {
 func (t *tree) seek(q *searchKey) (pos position, found bool) {
 	id := t.root.roots[t.treeID]
 	minMajor, maxMajor := uint64(0), uint64(1)<<hashBits // bounds of the majors below the current node
-	var path Path
 	if t.shape == scored || t.shape == grouped {
 		maxMajor = math.MaxUint64
-	} else {
-		path = t.home.PathTo(q.major)
 	}
 	for h := t.root.heights[t.treeID]; h > 1; h-- {
 		p := t.pageOf(id)
 		if p == nil {
 			return pos, false
 		}
-		i := path.child(h - 1)
-		if path == 0 || !p.covers(i, q.major) {
-			i = p.find(q)
-		}
+		i := p.find(q)
 		minMajor, maxMajor = p.majorBounds(i, minMajor, maxMajor)
 		pos.push(id, i)
 		if id = p.id(i); h == 2 {
@@ -98,7 +92,7 @@ func (t *tree) seek(q *searchKey) (pos position, found bool) {
 	pos.minMajor, pos.maxMajor = minMajor, maxMajor
 	if t.willModify {
 		t.prefetchLeaf(leaf)
-	} else if path == 0 && t.root.exceedsCache() { // with a path, a Descent has prefetched the elements
+	} else if t.root.exceedsCache() {
 		leaf.prefetchAround(q.major, minMajor, maxMajor)
 	}
 	pos.at, found = t.search(leaf, q, minMajor, maxMajor)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/engine"
 )
 
 // testLossGuard is a lossGuard whose last index and commit index the test sets.
@@ -155,7 +157,10 @@ func (l *lossyGroup) entriesAfter(n *node, what string) (behind int) {
 	last, _ := n.log.LastIndex()
 	for i := last; i > 0; i-- {
 		var e raft.Log
-		if n.log.GetLog(i, &e) == nil && e.Type == raft.LogCommand && strings.HasSuffix(string(e.Data), what) {
+		if n.log.GetLog(i, &e) != nil || e.Type != raft.LogCommand {
+			continue
+		}
+		if _, commands, _ := engine.DecodeHeader(e.Data); strings.HasSuffix(string(commands), what) {
 			return int(last - i)
 		}
 	}

@@ -101,11 +101,15 @@ func (c *sharedCheck) checkMessageOrder(sub *subscription, deliveries []delivery
 	for _, d := range deliveries {
 		r := d.publisher
 		during := c.timeline.during(r.sentAt, d.at, r.node, sub.node)
-		if !c.tally.count(messageOrderRule, c.standingOfOrder(sub, d, during)) {
+		source, s := c.sourceOf(r, during), c.standingOfOrder(sub, d, during)
+		previous := latest[source]
+		if previous != nil && c.mayBeHeld(sub, r, previous) {
+			s = uncovered
+		}
+		if !c.tally.count(messageOrderRule, s) {
 			continue
 		}
-		source := c.sourceOf(r, during)
-		if previous := latest[source]; previous != nil && previous.position > r.position && !c.mayBeHeld(sub, r, previous) {
+		if previous != nil && previous.position > r.position {
 			c.report(messageOrderRule, "a subscriber on %s got the message of\n%v\nbefore that of\n%v\nwhich arrived at %v (%v)",
 				nodeName(sub.node), previous, r, d.at, during)
 		}
@@ -117,11 +121,11 @@ func (c *sharedCheck) checkMessageOrder(sub *subscription, deliveries []delivery
 	return logOrder
 }
 
-// mayBeHeld reports whether an unlogged message may have waited while its subscriber's node took a later one from its replica. A node
+// mayBeHeld reports whether an unlogged message may have waited while its subscriber's node took a logged one from its replica. A node
 // does that for up to catchUpTimeout after its link to a leader has been reset.
-func (c *sharedCheck) mayBeHeld(sub *subscription, r, later *request) bool {
+func (c *sharedCheck) mayBeHeld(sub *subscription, r, other *request) bool {
 	before := c.timeline.during(r.sentAt-catchUpTimeout, r.sentAt, sub.node)
-	return !r.isLogged() && later.isLogged() && before.hasAny(nodeFault|linkFault) && before.hasAny(mayLoseLinks|leaderChange)
+	return !r.isLogged() && other.isLogged() && before.hasAny(nodeFault|linkFault) && before.hasAny(mayLoseLinks|leaderChange)
 }
 
 // messageSource identifies the messages that keep their order.

@@ -221,6 +221,12 @@ func TestRedeliveryIsRecorded(t *testing.T) {
 
 // A blocking pop confirms all notes of the client's previous one, whichever key that had, and even if it finds nothing itself.
 func TestBlockingPopConfirmsThePreviousOne(t *testing.T) {
+	for _, atMostOnce := range []bool{false, true} {
+		checkPopsConfirmEachOther(t, atMostOnce)
+	}
+}
+
+func checkPopsConfirmEachOther(t *testing.T, atMostOnce bool) {
 	s := newShard(t, "queues")
 	s.fillQueues()
 	var previous command.KeptPop
@@ -230,7 +236,8 @@ func TestBlockingPopConfirmsThePreviousOne(t *testing.T) {
 	}{{"BLPOP list 0", 1}, {"BLMPOP 0 1 large LEFT COUNT 200", 5}, {"BZPOPMIN zset 0", 1}, {"BRPOP none 0", 0}} {
 		args := byteArgs(strings.Fields(step.line)...)
 		x, _ := command.Lookup(args[0]).Wants(args, reply.Discard)
-		x.Ticket, x.Confirms = keyspace.Ticket{Node: 1, Number: s.index + 1}, previous
+		x.Ticket, x.Confirms = keyspace.Ticket{Node: 1, Number: s.index + 1, AtMostOnce: atMostOnce}, previous
+		x.HasConfirmedPops = true
 		b := &Batch{Replies: answerWriter{x.Answer(x.Keys[0], reply.Discard)}}
 		desc, pop := x.Pop(x.Keys[0])
 		b.AddWrite(desc, 0, pop)

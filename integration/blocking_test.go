@@ -75,11 +75,12 @@ func (q *queueWorkload) poppedCount() int {
 	return len(q.popped)
 }
 
-// Workers block on all nodes while leaders are killed. No element is lost, and each kill repeats at most one per worker.
+// Workers block on all nodes while leaders are killed. With REDELIVER yes, no element is lost, and each kill repeats at most one
+// per worker.
 func TestBlockedWorkersAcrossFailovers(t *testing.T) {
 	long.Test(t, "waits for failovers")
 	const kills, workersPerNode = 2, 4
-	members := startMembers(t, 3, failover)
+	members := startMembers(t, 3, failover, "--db-config", "0 redeliver yes")
 	q := &queueWorkload{pushed: map[string]bool{}, popped: map[string]int{}}
 	stopProducers, stopConsumers := make(chan struct{}), make(chan struct{})
 	var producers, consumers sync.WaitGroup

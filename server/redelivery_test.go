@@ -19,9 +19,17 @@ import (
 
 // startRedelivering starts a server with redelivery in database 0, and returns a function that connects to it over TCP.
 func startRedelivering(t *testing.T) (*testServer, func() (*servertest.Client, *net.TCPConn)) {
+	return startWithRedeliver(t, "yes")
+}
+
+// startWithRedeliver is startRedelivering for any value of REDELIVER.
+func startWithRedeliver(t *testing.T, setting string) (*testServer, func() (*servertest.Client, *net.TCPConn)) {
 	port := servertest.FreePort(t)
 	ts := start(t, fmt.Sprint("port ", port))
-	ts.dial().Must("DB.CONFIG 0 REDELIVER yes", "+OK\r\n")
+	ts.dial().Must("DB.CONFIG 0 REDELIVER "+setting, "+OK\r\n")
+	servertest.Eventually(t, "the node has the setting", func() bool {
+		return ts.host.Node.DatabaseSettings(0).Redeliver == (setting == "yes")
+	})
 	return ts, func() (*servertest.Client, *net.TCPConn) {
 		conn, err := net.DialTCP("tcp", nil, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port})
 		if err != nil {
@@ -95,7 +103,13 @@ func TestReceivedElementsAreNotRedelivered(t *testing.T) {
 // TestElementsOfAFailedReplyGoToTheNextWorker closes a worker whose reply is larger than the buffers of its sockets.
 func TestElementsOfAFailedReplyGoToTheNextWorker(t *testing.T) {
 	t.Parallel()
-	ts, dial := startRedelivering(t)
+	for _, setting := range []string{"default", "yes"} {
+		t.Run(setting, func(t *testing.T) { checkFailedReply(t, setting) })
+	}
+}
+
+func checkFailedReply(t *testing.T, setting string) {
+	ts, dial := startWithRedeliver(t, setting)
 	c, next, job := ts.dial(), ts.dial(), strings.Repeat("j", 8<<20)
 	worker, conn := dial()
 	worker.Send(servertest.Line("BRPOP jobs 0"))
@@ -112,6 +126,52 @@ func TestElementsOfAFailedReplyGoToTheNextWorker(t *testing.T) {
 	awaitUnconfirmed(t, c, func(pops float64) bool { return pops == 0 })
 	if n := infoNumber(t, c, "stats", "larder_redelivered_elements"); n != 1 {
 		t.Errorf("%v elements were redelivered, want 1", n)
+	}
+}
+
+// Jedis closes its connections with SO_LINGER 0. Its kernel then resets them without acknowledging the last reply.
+func TestClientThatResetsGetsEachJobOnce(t *testing.T) {
+	t.Parallel()
+	for _, setting := range []string{"default", "yes"} {
+		const jobs = 10
+		ts, dial := startWithRedeliver(t, setting)
+		c := ts.dial()
+		for job := range jobs {
+			c.Do("RPUSH", "jobs", fmt.Sprint(job))
+			worker, conn := dial()
+			if err := conn.SetLinger(0); err != nil {
+				t.Fatal(err)
+			}
+			worker.Must("PING", "+PONG\r\n") // the kernel delays its acknowledgements once it has seen a dialogue
+			worker.Must("BLPOP jobs 0", "*2\r\n"+servertest.Bulk("jobs")+servertest.Bulk(fmt.Sprint(job)))
+			_ = conn.Close()
+		}
+		awaitUnconfirmed(t, c, func(pops float64) bool { return pops == 0 })
+		c.Must("LLEN jobs", ":0\r\n")
+	}
+}
+
+// With REDELIVER yes, nothing is left to undo a pop once a later write of its connection is acknowledged.
+func TestWriteConfirmsEarlierPops(t *testing.T) {
+	long.Costly(t, "starts a cluster")
+	t.Parallel()
+	list := startThree(t, "cluster-enabled no")
+	list[0].dial().Must("DB.CONFIG 0 REDELIVER yes", "+OK\r\n")
+	list[0].dial().Must("RPUSH lock a b", ":2\r\n")
+	for _, ts := range list {
+		servertest.Eventually(t, "the node has the setting", func() bool { return ts.host.Node.DatabaseSettings(0).Redeliver })
+		c := ts.dial()
+		for _, release := range []string{"RPUSH lock a b", "EVAL return(redis.call('RPUSH','lock','a','b')) 0", "MULTI\nRPUSH lock a b\nEXEC"} {
+			c.Must("LPOP lock", servertest.Bulk("a"))
+			c.Must("BLPOP lock 0", "*2\r\n"+servertest.Bulk("lock")+servertest.Bulk("b"))
+			for line := range strings.Lines(release) {
+				c.Do(strings.Fields(line)...)
+			}
+			c.Must("LLEN lock", ":2\r\n") // so that the replica has applied the write
+			if n := ts.host.Node.UnconfirmedPops(); n != 0 {
+				t.Errorf("%d pops are unconfirmed after %q", n, release)
+			}
+		}
 	}
 }
 
@@ -242,4 +302,19 @@ func TestElementsOfALostReplyReturn(t *testing.T) {
 	c.Must("LLEN list", ":999\r\n") // so that the replica has applied the pop
 	awaitUnconfirmed(t, c, func(pops float64) bool { return pops == 0 })
 	c.Must("LLEN list", ":999\r\n")
+}
+
+func TestPopInAScriptOrTransactionKeepsItsReply(t *testing.T) {
+	long.Costly(t, "starts a cluster")
+	t.Parallel()
+	list := startThree(t, "cluster-enabled no", smallSpool, "max-reply-spill 512kb")
+	for _, ts := range list {
+		c := ts.dial()
+		want := arrayReply(fillLarge(c).elements)
+		wantLarge(t, "the script", c.Do("EVAL", "return redis.call('LPOP', KEYS[1], 1000)", "1", "list"), want)
+		fillLarge(c)
+		c.Must("MULTI", "+OK\r\n")
+		c.Must("LPOP list 1000", queuedReply)
+		wantLarge(t, "the transaction", c.Do("EXEC"), "*1\r\n"+want)
+	}
 }

@@ -15,7 +15,8 @@ type DeliveryQuery struct {
 type DeliveryReport struct {
 	Delivered []uint64         `json:"delivered,omitempty"`
 	Pending   []uint64         `json:"pending,omitempty"`
-	Withheld  []uint64         `json:"withheld,omitempty"` // their replies have found no room
+	Withheld  []uint64         `json:"withheld,omitempty"` // their elements have certainly not been sent
+	Sent      []uint64         `json:"sent,omitempty"`     // their replies were sent, but the connection or the process has ended too soon
 	Changes   *DeliveryChanges `json:"changes,omitempty"`
 }
 

@@ -14,9 +14,9 @@ type DatabaseConfig struct {
 	MaxBytes int64 `json:"max_bytes,omitempty"`
 	// Policy is a value of maxmemory-policy, or "" for that of each node.
 	Policy string `json:"policy,omitempty"`
-	// By default, only the elements of blocking pops are kept until their delivery is confirmed. At most one of these is set.
-	Redeliver    bool `json:"redeliver,omitempty"`     // those of all pops are
-	NoRedelivery bool `json:"no_redelivery,omitempty"` // none are
+	// By default, the elements of a blocking pop return if its reply has certainly not been sent. At most one of these is set.
+	Redeliver    bool `json:"redeliver,omitempty"`     // those of any pop return unless the client has them
+	NoRedelivery bool `json:"no_redelivery,omitempty"` // they do not return
 	// NoBackup moves the database to shards whose keys backups omit (no_backup.go).
 	NoBackup bool `json:"no_backup,omitempty"`
 }

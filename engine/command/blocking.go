@@ -107,9 +107,10 @@ type Wanted struct {
 	Idle   time.Duration // the minimum idle time for CLAIM
 
 	// See redelivery.go.
-	Ticket   keyspace.Ticket // if set, the pop keeps its elements
-	Confirms KeptPop         // an earlier pop of the client, whose elements it has received
-	Kept     KeptPop         // set by the Answer of a pop that has kept elements
+	Ticket           keyspace.Ticket // if set, the pop keeps its elements
+	Confirms         KeptPop         // an earlier pop of the client, whose elements it has received
+	Kept             KeptPop         // set by the Answer of a pop that has kept elements
+	HasConfirmedPops bool            // the cluster has reached ConfirmedPopsLevel
 
 	popArgs [][]byte // the arguments that follow the key in the command that Pop returns
 	spec    *blockingSpec
@@ -144,7 +145,11 @@ func (x *Wanted) Pop(key []byte) (cmd *Command, args [][]byte) {
 		args = append(args, []byte("1"))
 	}
 	args = append(args, key)
-	return withTicketAfter(Lookup(args[0]), append(args, x.popArgs...), x.Ticket, &x.Confirms)
+	mode := plainAtMostOnce
+	if x.HasConfirmedPops {
+		mode = blockingAtMostOnce
+	}
+	return withTicketAfter(Lookup(args[0]), append(args, x.popArgs...), x.Ticket, mode, &x.Confirms)
 }
 
 // Moves reports whether the popped elements are pushed to another key.

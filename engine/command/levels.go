@@ -95,6 +95,7 @@ const (
 	levelPlainDifferences = 12
 	// levelMergedSets: SUNION, SDIFF and their variants merge large sets instead of searching them, which changes the script cost.
 	levelMergedSets = 12
-	// RedeliveryByDefaultLevel: blocking pops keep their elements unless their database has REDELIVER no, and confirm their client's previous pop.
-	RedeliveryByDefaultLevel = 14
+	// ConfirmedPopsLevel: a blocking pop with keyspace.Ticket.AtMostOnce confirms its client's previous one, and marks a queue. A
+	// forwarded write confirms its client's pops.
+	ConfirmedPopsLevel = 15
 )

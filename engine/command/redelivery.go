@@ -21,9 +21,9 @@ import (
 //	LARDER.CONFIRM key receipt...      deletes the kept elements, and replies with the number of their notes
 //	LARDER.REDELIVER key receipt...    moves them back to the key, and replies with their number
 //
-// Both skip unknown receipts, so they can be repeated. From RedeliveryByDefaultLevel, the ticket of a blocking pop may be followed, in
-// the same argument, by the receipt and the key of the client's previous pop, which it then confirms. A ticket with AtMostOnce is followed
-// by the byte 1 instead. The data of a note is
+// Both skip unknown receipts, so they can be repeated. The ticket may be followed, in the same argument, by a popMode, and then by
+// the receipt and the key of the client's previous pop, which it confirms. A receipt begins with 0, which is no popMode. The data
+// of a note is
 //
 //	origin (1 byte)   remaining TTL of the key in milliseconds, or 0 (uvarint)   elements in the order of the pop
 //
@@ -52,6 +52,14 @@ const (
 	fromHead popOrigin = iota
 	fromTail
 	fromSortedSet
+)
+
+// popMode marks a pop whose ticket has AtMostOnce. Its values are logged.
+type popMode byte
+
+const (
+	plainAtMostOnce    popMode = 1 // no previous pop follows
+	blockingAtMostOnce popMode = 2 // from ConfirmedPopsLevel
 )
 
 // ticketedPops lists the commands that can be logged with a ticket.
@@ -100,40 +108,43 @@ func WithTicket(c *Command, args [][]byte, t keyspace.Ticket) (*Command, [][]byt
 	if t == (keyspace.Ticket{}) {
 		return c, args
 	}
-	return withTicketAfter(c, append(make([][]byte, 0, len(args)+1), args...), t, &KeptPop{})
+	return withTicketAfter(c, append(make([][]byte, 0, len(args)+1), args...), t, plainAtMostOnce, &KeptPop{})
 }
 
-// withTicketAfter is WithTicket for a pop that also confirms a previous one. It reuses the memory of args.
-func withTicketAfter(c *Command, args [][]byte, t keyspace.Ticket, previous *KeptPop) (*Command, [][]byte) {
+// withTicketAfter is WithTicket for a pop that also confirms a previous one. mode applies if the ticket has AtMostOnce. It
+// reuses the memory of args.
+func withTicketAfter(c *Command, args [][]byte, t keyspace.Ticket, mode popMode, previous *KeptPop) (*Command, [][]byte) {
 	if t == (keyspace.Ticket{}) {
 		return c, args
 	}
-	text := make([]byte, 0, len(internalPrefix)+len(c.Name)+keyspace.TicketSize+len(previous.Receipt)+len(previous.Key))
+	text := make([]byte, 0, len(internalPrefix)+len(c.Name)+keyspace.TicketSize+1+len(previous.Receipt)+len(previous.Key))
 	text = append(append(text, internalPrefix...), c.Name...)
 	name := slices.Clip(text)
 	ticket := t.Append(text[len(name):])
 	if t.AtMostOnce {
-		ticket = append(ticket, 1)
-	} else if previous.Receipt != (keyspace.Receipt{}) {
+		ticket = append(ticket, byte(mode))
+	}
+	if previous.Receipt != (keyspace.Receipt{}) && (!t.AtMostOnce || mode == blockingAtMostOnce) {
 		ticket = append(append(ticket, previous.Receipt[:]...), previous.Key...)
 	}
 	args[0] = name
 	return Lookup(name), append(args, ticket)
 }
 
-// parseTicketArg decodes the last argument of a result of withTicketAfter.
-func parseTicketArg(arg []byte) (t keyspace.Ticket, previous KeptPop, ok bool) {
-	if len(arg) == keyspace.TicketSize+1 {
-		t, _ = keyspace.ParseTicket(arg[:keyspace.TicketSize])
-		t.AtMostOnce = true
-		return t, previous, arg[keyspace.TicketSize] == 1
+// parseTicketArg decodes the last argument of a result of withTicketAfter. mode is 0 unless the ticket has AtMostOnce.
+func parseTicketArg(arg []byte) (t keyspace.Ticket, mode popMode, previous KeptPop, ok bool) {
+	if len(arg) < keyspace.TicketSize {
+		return t, 0, previous, false
 	}
-	if keyAt := keyspace.TicketSize + len(previous.Receipt); len(arg) >= keyAt {
-		previous = KeptPop{Key: arg[keyAt:], Receipt: keyspace.Receipt(arg[keyspace.TicketSize:])}
-		arg = arg[:keyspace.TicketSize]
+	t, _ = keyspace.ParseTicket(arg[:keyspace.TicketSize])
+	rest := arg[keyspace.TicketSize:]
+	if len(rest) > 0 && rest[0] != 0 {
+		t.AtMostOnce, mode, rest = true, popMode(rest[0]), rest[1:]
 	}
-	t, ok = keyspace.ParseTicket(arg)
-	return t, previous, ok
+	if n := len(previous.Receipt); len(rest) >= n {
+		previous, rest = KeptPop{Key: rest[n:], Receipt: keyspace.Receipt(rest)}, nil
+	}
+	return t, mode, previous, len(rest) == 0 && mode <= blockingAtMostOnce
 }
 
 // confirm deletes the notes of the pop, unless another shard is taking over its key.
@@ -168,7 +179,7 @@ func receiptArgs(name, key string, receipts []keyspace.Receipt) [][]byte {
 
 // popAndKeep is the handler of the logged form of the pop c.
 func (c *Command) popAndKeep(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	ticket, previous, ok := parseTicketArg(args[len(args)-1])
+	ticket, mode, previous, ok := parseTicketArg(args[len(args)-1])
 	if !ok {
 		w.Error(reply.Syntax)
 		return
@@ -185,7 +196,7 @@ func (c *Command) popAndKeep(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if len(popped.first) == headerSize {
 		return
 	}
-	if !ticket.AtMostOnce {
+	if mode != plainAtMostOnce {
 		tx.NoteQueue()
 	}
 	note := keyspace.Unconfirmed{DB: tx.DB(), Key: string(key), Receipt: tx.NewReceipt(ticket, 0)}

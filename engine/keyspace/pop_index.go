@@ -142,6 +142,27 @@ func (x *PopIndex) Has(n PopNote) bool {
 	return found
 }
 
+// NotesOf returns the notes of a ticket.
+func (x *PopIndex) NotesOf(t Ticket) (notes []PopNote) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	l := x.mu.lists[t.Node]
+	if l == nil {
+		return nil
+	}
+	for _, c := range l.chunks {
+		if t.Number < c.minNumber || t.Number > c.maxNumber {
+			continue
+		}
+		for i := range c.entries {
+			if e := &c.entries[i]; e.number == t.Number {
+				notes = append(notes, e.note(t.Node))
+			}
+		}
+	}
+	return notes
+}
+
 // Remove removes a note, if it exists.
 func (x *PopIndex) Remove(n PopNote) {
 	x.mu.Lock()

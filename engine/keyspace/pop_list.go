@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"iter"
+	"math"
 	"slices"
 	"sync/atomic"
 )
@@ -18,10 +19,15 @@ type popList struct {
 type popChunk struct {
 	entries              []popEntry
 	parked               int
+	minNumber, maxNumber uint64 // bounds of the ticket numbers of all entries
 	minParked, maxParked uint64 // bounds of the ticket numbers of the parked entries
 }
 
 func (c *popChunk) size() int64 { return popChunkBytes + int64(cap(c.entries))*popEntryBytes }
+
+func (c *popChunk) includeNumber(number uint64) {
+	c.minNumber, c.maxNumber = min(c.minNumber, number), max(c.maxNumber, number)
+}
 
 func (c *popChunk) countParked(e *popEntry) {
 	if c.parked == 0 {
@@ -33,8 +39,9 @@ func (c *popChunk) countParked(e *popEntry) {
 
 // newChunk returns a chunk with a copy of entries.
 func (l *popList) newChunk(entries ...popEntry) *popChunk {
-	c := &popChunk{entries: slices.Clone(entries)}
+	c := &popChunk{entries: slices.Clone(entries), minNumber: math.MaxUint64}
 	for i := range entries {
+		c.includeNumber(entries[i].number)
 		if entries[i].parked {
 			c.countParked(&entries[i])
 		}
@@ -65,6 +72,7 @@ func (l *popList) insert(e popEntry) bool {
 	case len(c.entries) < maxPopChunkLen:
 		before := c.size()
 		c.entries = slices.Insert(c.entries, i, e)
+		c.includeNumber(e.number)
 		l.bytes.Add(c.size() - before)
 	case i == len(c.entries):
 		l.chunks = append(l.chunks, l.newChunk(e))

@@ -33,8 +33,8 @@ const (
 type Ticket struct {
 	Node   uint64 // a hash of that node's ID
 	Number uint64 // never 0
-	// AtMostOnce is set by the leader if the elements may return only if their reply finds no room. It needs feature
-	// level 14, and Append omits it.
+	// AtMostOnce is set by the leader if the elements may return only if their reply has certainly not been sent.
+	// Append omits it.
 	AtMostOnce bool
 }
 

@@ -94,7 +94,7 @@ func checkWaiters(ops []*Op, periods timeline) []string {
 	switch ops[0].Kind {
 	case Lock:
 		return append(checkLockFairness(ops, periods), checkIdleWaits(ops, periods, (*Op).timedOutOnFreeLock)...)
-	case Jobs:
+	case Tasks, Jobs:
 		return checkRepeats(ops, periods)
 	case Cached:
 		return append(checkSingleBuilder(ops, periods), checkIdleWaits(ops, periods, timedOutWithoutBuilder(ops))...)

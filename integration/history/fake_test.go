@@ -413,7 +413,9 @@ func recordHistory(t *testing.T, system System) *History {
 	h := New()
 	w := &Workload{System: system, History: h, Clients: 8, Seed: 1, Timeout: time.Second}
 	f, isFake := system.(*fake)
-	w.AtMostOnce = isFake && !f.sharded
+	if isFake && !f.sharded {
+		w.Redeliver = "no"
+	}
 	if isFake && f.flaw == "keeps expired keys" {
 		w.Pause = 3 * clientPause // so that keys are still in use when they should expire
 	}

@@ -27,8 +27,9 @@ const (
 	Counter   Kind = "counter"
 	List      Kind = "list"
 	Set       Kind = "set"
-	Queue     Kind = "queue" // a list whose blocking pops are not redelivered
-	Jobs      Kind = "jobs"  // a list whose blocking pops may be
+	Queue     Kind = "queue" // a list with blocking pops, under REDELIVER no
+	Tasks     Kind = "tasks" // the same by default
+	Jobs      Kind = "jobs"  // the same under REDELIVER yes
 	Stream    Kind = "stream"
 	Bank      Kind = "bank"      // accounts under one hash tag, whose balances sum to 0
 	Lock      Kind = "lock"      // CACHE.LOCK
@@ -51,6 +52,7 @@ type Op struct {
 	Error        string        `json:"error,omitempty"`
 	Disconnected time.Duration `json:"disconnected,omitempty"` // when the connection that held its lease closed
 	Sessions     string        `json:"sessions,omitempty"`     // what its sessions were waiting for when it timed out
+	Releases     string        `json:"releases,omitempty"`     // of a push: the element that its connection has just popped
 
 	unanswered                   bool
 	earliestExpiry, latestExpiry time.Duration // of the value or lock that it wrote

@@ -20,7 +20,7 @@ func checkInvariants(kind Kind, ops []*Op) []string {
 		return checkSet(ops)
 	case Queue:
 		return checkQueue(ops)
-	case Jobs:
+	case Tasks, Jobs:
 		return checkJobs(ops)
 	case Stream:
 		return checkStream(ops)

@@ -25,6 +25,7 @@ var models = map[Kind]struct {
 	List:      {"", stepList},
 	Set:       {"", stepSet},
 	Queue:     {"", stepQueue},
+	Tasks:     {jobsState(nil, nil), stepJobs},
 	Jobs:      {jobsState(nil, nil), stepJobs},
 	Stream:    {"", stepStream},
 	Bank:      {strings.Repeat("0 ", accounts-1) + "0", stepBank},

@@ -13,6 +13,8 @@ import (
 const (
 	// consumers is the number of clients dedicated to queues and streams.
 	consumers = 4
+	// One in releaseOneIn pops is followed by releaseOp.
+	releaseOneIn = 3
 	// The timeouts of the blocking commands.
 	popTimeoutSeconds    = "0.05"
 	deliverTimeoutMillis = "50"
@@ -35,10 +37,7 @@ return all`)
 
 // nextMessageOp chooses a random operation on a queue or a stream. Consumers outpace producers, so that clients block.
 func (w *Workload) nextMessageOp(rng *rand.Rand) *Op {
-	kind := []Kind{Jobs, Stream}[rng.IntN(2)]
-	if kind == Jobs && w.AtMostOnce {
-		kind = Queue
-	}
+	kind := []Kind{queueKind(w.Redeliver), Stream}[rng.IntN(2)]
 	o := &Op{Kind: kind, Key: w.useKey(keySlot{kind, rng.IntN(activeKeysPerKind)})}
 	names := []string{"push", "push", "evalsha-push", "blpop", "blpop", "blpop", "brpop", "rotate", "range"}
 	if kind == Stream {
@@ -57,9 +56,22 @@ func blockingPopOp(command string) func(c *client, o *Op) result {
 		r := c.send(o, command, o.Key, popTimeoutSeconds)
 		if len(r.out) == 2 { // the reply is the key and the element
 			r.out = r.out[1:]
+			if c.rng.IntN(releaseOneIn) == 0 {
+				c.followUp = func() *Op { return c.releaseOp(o) }
+			}
 		}
 		return r
 	}
+}
+
+// releaseOp returns a push on the connection of a successful pop, which treats the queue as a semaphore. The token gets a new name,
+// so that the old one shows if the pop is undone.
+func (c *client) releaseOp(pop *Op) *Op {
+	o := &Op{Kind: pop.Kind, Key: pop.Key, Name: "push", In: []string{c.workload.uniqueValue(pop.Key)}}
+	if node, isRedirected := c.redirects[pop.Key]; pop.hasPopped() && c.conn != nil && (!isRedirected || node == c.node) {
+		o.Releases = pop.Out[0]
+	}
+	return o
 }
 
 // rotate moves the first element of a queue to its end.
@@ -210,15 +222,21 @@ func (o *Op) isPop() bool { return o.Name == "blpop" || o.Name == "brpop" }
 // hasPopped reports whether o is a pop that has returned an element.
 func (o *Op) hasPopped() bool { return o.isPop() && o.Outcome == OK && !o.timedOut() }
 
-// checkPopped checks that popped elements were pushed, and that no more acknowledged elements are missing than pops have unknown
-// outcomes. Such a pop's reply may have reached the client's kernel, so that holds with redelivery too.
+// mayLoseElement reports whether o is a pop whose element may be gone without a reply. With REDELIVER yes, the reply must have
+// reached the client's kernel, so the client must have stopped waiting for it.
+func (o *Op) mayLoseElement() bool {
+	return o.isPop() && o.Outcome == Unknown && (o.Kind != Jobs || o.unanswered)
+}
+
+// checkPopped checks that popped elements were pushed, and that no more acknowledged elements are missing than pops may have
+// lost.
 func checkPopped(ops []*Op) (violations []string) {
 	pushes := opsByArgument(ops, "push", "evalsha-push")
 	last := lastRead(ops, "range")
 	var popped []string
 	unanswered := 0
 	for _, o := range ops {
-		if o.isPop() && o.Outcome == Unknown {
+		if o.mayLoseElement() {
 			unanswered++
 		} else if o.hasPopped() {
 			popped = append(popped, o.Out[0])
@@ -235,7 +253,7 @@ func checkPopped(ops []*Op) (violations []string) {
 		}
 	}
 	if lost > unanswered {
-		violations = append(violations, fmt.Sprintf("%d elements are missing, but only %d pops have an unknown outcome", lost, unanswered))
+		violations = append(violations, fmt.Sprintf("%d elements are missing, but only %d pops may have lost one", lost, unanswered))
 	}
 	slices.Sort(violations)
 	return violations

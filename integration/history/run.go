@@ -76,7 +76,7 @@ func (r *Run) Execute() (*History, *Verdict, error) {
 	w := &Workload{System: clusterSystem{r.Cluster}, Clients: r.Clients, Readers: len(r.Cluster.Nodes), Seed: r.Seed, Prefix: r.Prefix,
 		Timeout: clientTimeout, Pause: clientPause, Documents: r.Cluster.DamageEnabled()}
 	w.Indexed = w.Documents && r.Seed%2 == 1 // a shard with an index defers no entries at startup
-	w.AtMostOnce = r.popsAtMostOnce()
+	w.Redeliver = RedeliverFor(r.Seed)
 	setupErr := w.Setup(recoveryTimeout)
 	h := New()
 	w.History = h
@@ -122,9 +122,6 @@ func (r *Run) Execute() (*History, *Verdict, error) {
 	maps.Copy(v.Tally, tally)
 	return h, v, errors.Join(err, sharedErr, r.Cluster.ExitError())
 }
-
-// popsAtMostOnce reports whether the run turns off redelivery.
-func (r *Run) popsAtMostOnce() bool { return r.Seed%3 == 0 }
 
 // awaitRecovery heals the cluster and waits until it serves clients again.
 func (r *Run) awaitRecovery(w *Workload) error {

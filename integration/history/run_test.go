@@ -80,7 +80,7 @@ func runAndCheck(t *testing.T, r *Run, dir string) *History {
 		t.Errorf("the linearizability check timed out for %d of %d keys", len(v.Undecided), v.Keys)
 	}
 	for kind := range finalReadOps {
-		isOtherQueue := kind == Queue && !r.popsAtMostOnce() || kind == Jobs && r.popsAtMostOnce()
+		isOtherQueue := (kind == Queue || kind == Tasks || kind == Jobs) && kind != queueKind(RedeliverFor(r.Seed))
 		if counts[kind][OK] == 0 && !isOtherQueue {
 			t.Errorf("no operation on a key of kind %s succeeded", kind)
 		}

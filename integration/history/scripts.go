@@ -107,8 +107,8 @@ const libraryProbes = 50
 
 // Setup loads the function library on every shard that lacks it and, with w.Documents, writes the documents. Call it before Run.
 func (w *Workload) Setup(timeout time.Duration) error {
-	if w.AtMostOnce {
-		if err := w.turnOffRedelivery(timeout); err != nil {
+	if w.Redeliver != "" {
+		if err := w.setRedeliver(timeout); err != nil {
 			return err
 		}
 	}

@@ -26,8 +26,8 @@ type Workload struct {
 	Pause time.Duration
 	// Documents adds the client of documents.go, and Indexed a search index over its keys.
 	Documents, Indexed bool
-	// AtMostOnce makes Setup turn off the redelivery of database 0. The queues are then of the kind Queue, and otherwise of the kind Jobs.
-	AtMostOnce bool
+	// Redeliver, unless it is "", is the value of REDELIVER that Setup gives database 0. It determines the kind of the queues.
+	Redeliver string
 
 	mu struct {
 		sync.Mutex
@@ -248,7 +248,7 @@ func (w *Workload) newElements(key string, rng *rand.Rand) []string {
 
 // finalReadOps has, for each kind, the operation that reads a whole key.
 var finalReadOps = map[Kind]string{Register: "get", Expiring: "get", Counter: "get", List: "range", Set: "members", Queue: "range", Jobs: "range",
-	Stream: "entries", Bank: "balances", Lock: "holder", Cached: "get", RateLimit: "remaining"}
+	Tasks: "range", Stream: "entries", Bank: "balances", Lock: "holder", Cached: "get", RateLimit: "remaining"}
 
 // ReadAll reads every key that was used, and adds the reads to the history. Call it after the system has recovered.
 func (w *Workload) ReadAll(timeout time.Duration) error {

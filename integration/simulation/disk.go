@@ -45,6 +45,7 @@ type disk struct {
 	readError  atomic.Value             // the syscall.Errno of those reads
 	syncErrno  atomic.Value             // the syscall.Errno of failNextSync
 	tripwire   atomic.Pointer[tripwire]
+	mapped     atomic.Pointer[[]atomic.Uint64] // see MappedWords
 }
 
 func newDisk(files *vfs.MemFS, latency *latencies) *disk {
@@ -58,6 +59,24 @@ func newDisk(files *vfs.MemFS, latency *latencies) *disk {
 
 // MountID replaces fsutil.MountID.
 func (d *disk) MountID() uint64 { return d.mounts }
+
+// MappedWords replaces the mapping of a file that is never synced. Its contents last as long as the page cache.
+func (d *disk) MappedWords(n int) []atomic.Uint64 {
+	if d.mapped.Load() == nil {
+		d.mapped.Store(new(make([]atomic.Uint64, n)))
+	}
+	return *d.mapped.Load()
+}
+
+// inheritMapped copies the contents of MappedWords, to which the killed process may still write.
+func (d *disk) inheritMapped(from *disk) {
+	if old := from.mapped.Load(); old != nil {
+		words := d.MappedWords(len(*old))
+		for i := range words {
+			words[i].Store((*old)[i].Load())
+		}
+	}
+}
 
 // syncError returns the error with which a sync fails, or nil.
 func (d *disk) syncError() error {
@@ -180,6 +199,7 @@ func (d *disk) afterCrash(kept int, seed uint64) *disk {
 	next.boots, next.mounts = d.boots, d.mounts
 	if kept == 100 {
 		next.writeback.Inherit(d.writeback)
+		next.inheritMapped(d)
 	} else {
 		next.boots++
 		next.mounts++

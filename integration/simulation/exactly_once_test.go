@@ -304,10 +304,11 @@ func TestCallsRunExactlyOnce(t *testing.T) {
 	}
 }
 
-// A node that is cut off closes the connection of a worker whose write has an unknown outcome. Other clients get an error.
+// A node that is cut off closes the connection in place of an unknown outcome if the database has REDELIVER yes. Other clients get an
+// error, even if they have popped before.
 func TestUnknownOutcome(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		r := newRegion(t, 3, 1, "--replace-after", "0")
+		r := newRegion(t, 3, 1, "--replace-after", "0", "--db-config", "1 redeliver yes")
 		r.start()
 		leader := r.leader()
 		follower := r.withoutNode(leader)[0]
@@ -316,12 +317,12 @@ func TestUnknownOutcome(t *testing.T) {
 		for n, want := range map[*Node]string{leader: "[PONG INDETERMINATE PONG] <nil>", follower: "[PONG] EOF"} {
 			conn, err := r.Dial(n.index)
 			check(t, err)
-			_, err = conn.Do(busyTimeout, []string{"INCR", "k"})
-			check(t, err)
+			first := []string{"BRPOP", "jobs", "0.01"}
 			if n == follower {
-				_, err = conn.Do(busyTimeout, []string{"BRPOP", "jobs", "0.01"})
-				check(t, err)
+				first = []string{"SELECT", "1"}
 			}
+			_, err = conn.Do(busyTimeout, first, []string{"INCR", "k"})
+			check(t, err)
 			clients.Go(func() {
 				defer conn.Close()
 				<-cut

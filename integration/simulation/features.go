@@ -217,7 +217,7 @@ var conflicts = func() [][]string {
 	for _, name := range []string{"lone-failover", "cut-link", "nameless-failover"} {
 		sets = append(sets, []string{name, "upgrade"}, []string{name, "databases"})
 	}
-	// Redelivery needs a database of its own, and a finalized cluster.
+	// Redelivery needs a database of its own.
 	sets = append(sets, []string{"redelivery", "shards"})
 	// So does BACKUP no, whose moves also need room.
 	for _, name := range []string{"upgrade", "maxdisk", "no-overflow"} {

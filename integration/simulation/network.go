@@ -439,9 +439,6 @@ func (c *conn) Write(p []byte) (written int, err error) {
 func (c *conn) Unacknowledged() int {
 	c.host.network.mu.Lock()
 	defer c.host.network.mu.Unlock()
-	if c.closed {
-		return 0
-	}
 	return c.out.bytes + c.out.discarded
 }
 

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster/admin"
+	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -60,8 +62,9 @@ func TestJobsReturnWhenTheWorkersNodeDies(t *testing.T) {
 func TestJobReturnsWhenTheNodeDiesRightAfterItsReply(t *testing.T) {
 	for delay, want := range map[time.Duration]string{500 * time.Millisecond: "a b", 2 * time.Second: "b"} {
 		simulate(t, func(t *testing.T) {
-			r := newRegion(t, 3, 1)
+			r := newRegion(t, 3, 1, redeliverDirective...)
 			r.start()
+			time.Sleep(time.Second) // until all nodes have the setting
 			leader, victim := r.leader(), r.follower()
 			worker := victim.session(t)
 			worker("RPUSH jobs a b")
@@ -206,13 +209,13 @@ func TestJobsReturnAfterAnOutageSoonAfterRedeliverWasSet(t *testing.T) {
 	})
 }
 
-// Without any setting, a crash of the workers' node loses no job, and repeats at most one for each worker.
+// With REDELIVER yes, a crash of the workers' node loses no job, and repeats at most one for each worker.
 func TestCrashRepeatsOneJobPerWorker(t *testing.T) {
 	for name, choose := range map[string]func(*region) *Node{"leader": (*region).leader, "follower": (*region).follower} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				const jobs, workers = 400, 4
-				r := newRegion(t, 3, 1)
+				r := newRegion(t, 3, 1, redeliverDirective...)
 				r.start()
 				r.pushJobs(jobs)
 				victim := choose(r)
@@ -302,5 +305,110 @@ func TestResentPlainPopIsNotRedelivered(t *testing.T) {
 		victim.Kill()
 		time.Sleep(15 * time.Second)
 		wantText(t, "after the crash", leader.session(t)("LRANGE jobs 0 -1"), "b")
+	})
+}
+
+// crashes are the ways in which a node ends without warning.
+var crashes = map[string]func(*Node){"kill": (*Node).Kill, "power failure": func(n *Node) { n.crash(0, 0) }}
+
+// Clients take turns with a lock that is a list with one token, until their node crashes.
+func TestCrashMultipliesNoToken(t *testing.T) {
+	for name, crash := range crashes {
+		for _, setting := range []string{"default", "yes"} {
+			t.Run(name+" "+setting, func(t *testing.T) {
+				simulate(t, func(t *testing.T) {
+					r := newRegion(t, 3, 1)
+					r.start()
+					r.expect("OK", "DB.CONFIG", "0", "REDELIVER", setting)
+					r.expect("1", "RPUSH", "lock", "token")
+					for _, choose := range []func() *Node{r.follower, r.leader} {
+						time.Sleep(time.Second) // until all nodes have the setting
+						victim := choose()
+						for range 5 {
+							client := victim.session(t)
+							wantText(t, "BLPOP", client("BLPOP lock 1"), "lock token")
+							wantText(t, "RPUSH", client("RPUSH lock token"), "1")
+						}
+						crash(victim)
+						time.Sleep(10 * time.Second)
+						r.start()
+						check(t, r.awaitConfirmedPops())
+						r.expect("1", "LLEN", "lock")
+					}
+				})
+			})
+		}
+	}
+}
+
+// By default, a node that restarts tells which of its pops were not answered. After a power failure it cannot.
+func TestUnansweredPopAfterACrash(t *testing.T) {
+	for name, want := range map[string]struct {
+		jobs       string
+		isDoubtful bool
+	}{"kill": {"b c", false}, "power failure": {"c", true}} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				r := newRegion(t, 3, 1)
+				r.start()
+				leader, victim := r.leader(), r.follower()
+				r.expect("3", "RPUSH", "jobs", "a", "b", "c")
+				wantText(t, "the first pop", victim.session(t)("BLPOP jobs 0"), "jobs a")
+				conn, err := r.Dial(victim.index)
+				check(t, err)
+				defer conn.Close()
+				undo := r.setLinks(LinkState{Delay: 200 * time.Millisecond}, [2]string{leader.ip, victim.ip})
+				if replies, err := conn.Do(time.Millisecond, []string{"BLPOP", "jobs", "0"}); err == nil {
+					t.Fatalf("the client has received %v", replies)
+				}
+				observer, deadline := leader.session(t), time.Now().Add(time.Minute)
+				for observer("LLEN jobs") != "1" { // the reply then needs the link's delay
+					if time.Now().After(deadline) {
+						t.Fatal("the pop does not run")
+					}
+				}
+				crashes[name](victim)
+				undo()
+				time.Sleep(20 * time.Second)
+				wantText(t, "while the node is down", leader.session(t)("LRANGE jobs 0 -1"), "c")
+				r.start()
+				check(t, r.awaitConfirmedPops())
+				wantText(t, "the jobs", leader.session(t)("LRANGE jobs 0 -1"), want.jobs)
+				if doubtful := sumInfo(r.Members, "larder_doubtful_pops"); (doubtful > 0) != want.isDoubtful {
+					t.Errorf("%d pops are doubtful, want any: %t", doubtful, want.isDoubtful)
+				}
+			})
+		})
+	}
+}
+
+func TestRestoreUndoesNoPopByDefault(t *testing.T) {
+	t.Setenv("LARDER_ADMIN_TOKEN", secret)
+	simulate(t, func(t *testing.T) {
+		source, location := newSource(t, 1, 1)
+		undo := source.popUnheard(source.Members[0])
+		time.Sleep(3 * time.Second) // for a restore point
+		source.Members[0].Kill()
+		undo()
+		restored := newRegion(t, 1, 1, "--restore-from", location)
+		restored.start()
+		n := restored.Members[0]
+		restored.await("the pop is reported", func() bool { return n.info("larder_doubtful_pops") == "1" })
+		wantText(t, "the jobs", n.session(t)("LRANGE jobs 0 -1"), "c")
+	})
+}
+
+func TestRedeliverNoOutlastsTheFinalization(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 1, 1)
+		n := r.Members[0]
+		n.featureLevel.Store(metadata.MinLevel)
+		r.start()
+		r.expect("OK", "DB.CONFIG", "0", "REDELIVER", "no")
+		n.Stop()
+		n.featureLevel.Store(engine.FeatureLevel)
+		r.start()
+		r.await("the upgrade is finalized", func() bool { return n.call(http.MethodPost, "/v1/finalize", nil, nil) == nil })
+		wantText(t, "the settings", n.session(t)("DB.CONFIG 0"), "maxbytes 0 policy default redeliver no")
 	})
 }

@@ -37,7 +37,10 @@ func (h *histories) setup() error {
 	}
 	h.clients = &history.Workload{System: r.source, History: r.history, Clients: historyClients, Readers: r.nodeCount(), Seed: r.Seed,
 		Timeout: clientTimeout, Pause: historyPause, Documents: true, Indexed: r.Features["search"]}
-	h.clients.AtMostOnce = r.Seed%3 == 0 && !r.Features["upgrade"] // the setting needs a finalized cluster
+	h.clients.Redeliver = history.RedeliverFor(r.Seed)
+	if r.Features["upgrade"] && h.clients.Redeliver == "yes" { // a forwarded write confirms pops only after the finalization
+		h.clients.Redeliver = "default"
+	}
 	return h.clients.Setup(recoveryTimeout)
 }
 

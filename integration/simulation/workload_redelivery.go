@@ -26,22 +26,29 @@ var destructivePops = [][]string{
 	{"ZPOPMIN", poppedSet, "3"},
 }
 
-// blockingPops is the number of destructivePops that are redelivered by default.
+// blockingPops is the number of destructivePops that keep their elements by default.
 const blockingPops = 3
 
-// redelivery has a producer, and a worker on every node. Odd seeds have REDELIVER yes, and even ones only blocking pops. Whatever happens to the workers' nodes
-// and connections, each acknowledged job reaches a worker.
+// maxJobsPerPop is the largest count among them.
+const maxJobsPerPop = 2
+
+// redelivery has a producer, and a worker on every node. Odd seeds have REDELIVER yes: whatever happens to the workers' nodes
+// and connections, each acknowledged job reaches a worker. Even seeds have the default and only blocking pops: no job reaches two
+// workers, and only a pop with an unknown outcome loses any.
 type redelivery struct {
 	owner  *Run
 	pops   [][]string
 	pushes []history.Outcome // by job
 	dump   map[string]string
 
-	mu       sync.Mutex
-	received map[string]bool // all strings in the workers' replies
+	mu          sync.Mutex
+	received    map[string]int // counts all strings in the workers' replies
+	unknownPops int
 }
 
-func newRedelivery(r *Run) workload { return &redelivery{owner: r, received: map[string]bool{}} }
+func newRedelivery(r *Run) workload { return &redelivery{owner: r, received: map[string]int{}} }
+
+func (d *redelivery) isDefault() bool { return d.owner.Seed%2 == 0 }
 
 func jobName(i int) string { return "job" + strconv.Itoa(i) }
 
@@ -50,7 +57,7 @@ func (d *redelivery) setup() error {
 	defer c.close()
 	setting := "yes"
 	d.pops = destructivePops
-	if d.owner.Seed%2 == 0 {
+	if d.isDefault() {
 		setting, d.pops = "default", destructivePops[:blockingPops]
 	}
 	_, err := c.retry("DB.CONFIG", strconv.Itoa(redeliveryDB), "POLICY", "noeviction", "REDELIVER", setting)
@@ -65,7 +72,7 @@ func (d *redelivery) run(stop <-chan struct{}) {
 			defer c.close()
 			every(redeliveryInterval, stop, func() {
 				c.node, pops = node, pops+1
-				_ = d.pop(c, d.pops[pops%len(d.pops)]) // a failed pop must lose nothing
+				_ = d.pop(c, d.pops[pops%len(d.pops)]) // checkLiveness accounts for failures
 			})
 		})
 	}
@@ -89,12 +96,15 @@ func (d *redelivery) pop(c *client, command []string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.record(reply)
+	if d.owner.outcomeOf(command, err) == history.Unknown {
+		d.unknownPops++
+	}
 	return err
 }
 
 // record adds all strings of a reply to received.
 func (d *redelivery) record(reply nodes.Reply) {
-	d.received[reply.Text] = true
+	d.received[reply.Text]++
 	for _, e := range reply.Elements {
 		d.record(e)
 	}
@@ -126,19 +136,31 @@ func (d *redelivery) checkLiveness() error {
 	c := d.owner.source.newClient(redeliveryDB)
 	defer c.close()
 	all := strconv.Itoa(len(d.pushes) + 1)
-	return eventually("a job is lost", func() error {
+	return eventually("a job is lost or repeated", func() error {
 		for _, command := range [][]string{{"BLMPOP", "0.01", "1", poppedList, "RIGHT", "COUNT", all}, {"BZMPOP", "0.01", "1", poppedSet, "MIN", "COUNT", all}} {
 			if err := d.pop(c, command); err != nil {
 				return err
 			}
 		}
-		for job, outcome := range d.pushes {
-			if got := d.received[jobName(job)]; outcome != history.Unknown && got != (outcome == history.OK) {
-				return fmt.Errorf("the push of job %d has the outcome %q, but whether a worker got it is %t", job, outcome, got)
-			}
-		}
-		return nil
+		return d.checkReceived()
 	})
+}
+
+// checkReceived compares the pushes with the replies of the workers, once the queues are empty.
+func (d *redelivery) checkReceived() error {
+	var lost []int
+	for job, outcome := range d.pushes {
+		switch count := d.received[jobName(job)]; {
+		case count > 0 && outcome == history.Failed, count > 1 && d.isDefault():
+			return fmt.Errorf("the push of job %d has the outcome %q, and workers got it %d times", job, outcome, count)
+		case count == 0 && outcome == history.OK:
+			lost = append(lost, job)
+		}
+	}
+	if len(lost) > 0 && (!d.isDefault() || len(lost) > maxJobsPerPop*d.unknownPops) {
+		return fmt.Errorf("the jobs %v are lost, and %d pops have an unknown outcome", lost, d.unknownPops)
+	}
+	return nil
 }
 
 func (d *redelivery) verifyCopy(c *Cluster) error {

@@ -27,7 +27,6 @@ import (
 	eventlog "github.com/larder-db/larder/server/internal/clustering/events"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/internal/clustering/shardrecovery"
-	"github.com/larder-db/larder/server/internal/forwarding/redelivery"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/platform/process"
 )
@@ -88,7 +87,7 @@ func (n *Node) openMember(ctx context.Context) error {
 		return err
 	}
 	n.services.events.Connect(eventlog.Peers{Self: metadata.NodeID(m.ID.Node), View: m.View, Exchange: m.exchangeEvents})
-	n.deliveries.outbox = redelivery.NewOutbox(metadata.NodeID(m.ID.Node), n.Random())
+	n.openOutbox(metadata.NodeID(m.ID.Node))
 	m.serveControl()
 	if !alone {
 		if err := m.CheckNotCopy(ctx); err != nil {
@@ -98,6 +97,7 @@ func (n *Node) openMember(ctx context.Context) error {
 	if err := m.BootstrapOrJoin(ctx, v); err != nil {
 		return err
 	}
+	n.useTrail()
 	n.services.health.Mismatched = m.IsMismatched
 	if n.services.health.Start(m.Client, metadata.NodeID(m.ID.Node), m.Restarted()); !n.options.OpensPortsLater {
 		n.services.health.MarkServing()

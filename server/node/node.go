@@ -285,7 +285,7 @@ func (n *Node) closeFiles() (err error) {
 	if n.AOF != nil {
 		err = errors.Join(err, n.AOF.Close())
 	}
-	err = errors.Join(err, n.pacer.cpu.Close())
+	err = errors.Join(err, n.pacer.cpu.Close(), n.deliveries.closeTrail())
 	n.data.stable, n.AOF = nil, nil
 	return err
 }

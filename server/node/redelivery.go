@@ -1,8 +1,11 @@
 package node
 
 import (
+	"cmp"
 	"context"
-	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -10,6 +13,8 @@ import (
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/sys/fsutil"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/forwarding/redelivery"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
@@ -23,6 +28,66 @@ const unconfirmedPollInterval = 100 * time.Millisecond
 type deliveries struct {
 	outbox   *redelivery.Outbox
 	returned atomic.Int64 // elements
+	doubtful atomic.Int64 // notes
+	hasTrail bool         // used only while the node starts or closes
+}
+
+// openOutbox creates the record of this process's tickets, with the outcomes that the previous one has left.
+func (n *Node) openOutbox(id metadata.NodeID) {
+	n.deliveries.outbox = redelivery.NewOutbox(id, n.Random())
+	if _, err := os.Stat(n.trailPath()); err == nil || n.options.Files != nil {
+		n.useTrail()
+	}
+}
+
+func (n *Node) trailPath() string { return filepath.Join(n.config.Load().Dir, datadir.TrailName) }
+
+// useTrail opens or creates the outbox's trail, unless that is open. A node creates it only once it has joined its cluster, so that a
+// failed first start leaves an empty directory.
+func (n *Node) useTrail() {
+	if n.deliveries.hasTrail {
+		return
+	}
+	warn := func(err error) {
+		n.log.Warn("cannot record which pops are answered, so a crash can lose those in flight; repair the disk, and restart",
+			"error", err)
+	}
+	trail, err := n.openTrail(warn)
+	if err != nil {
+		warn(err)
+		return
+	}
+	n.deliveries.outbox.UseTrail(trail)
+	n.deliveries.hasTrail = true
+}
+
+// openTrail returns the trail in the data directory. A simulated file system provides the memory for it, or else there is none.
+func (n *Node) openTrail(failed func(error)) (*redelivery.Trail, error) {
+	if simulated, ok := n.options.Files.(interface{ MappedWords(int) []atomic.Uint64 }); ok {
+		return redelivery.NewTrail(simulated.MappedWords(redelivery.TrailWords)), nil
+	}
+	if n.options.Files != nil {
+		return nil, nil
+	}
+	dir, err := os.Open(n.config.Load().Dir)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = dir.Close() }() // it is only read
+	cacheID := cmp.Or(n.options.BootID, fsutil.BootID())
+	if cacheID != "" {
+		cacheID = fmt.Sprint(cacheID, " ", fsutil.MountID(dir.Fd()))
+	}
+	return redelivery.OpenTrail(n.trailPath(), cacheID, failed)
+}
+
+// closeTrail reverses useTrail. The node must have no clients.
+func (d *deliveries) closeTrail() error {
+	if !d.hasTrail {
+		return nil
+	}
+	d.hasTrail = false
+	return d.outbox.CloseTrail()
 }
 
 // DatabaseSettings returns the settings of a database, which may be outdated by a second, or more if the node lags. It needs no lock.
@@ -35,6 +100,9 @@ func (n *Node) Outbox() *redelivery.Outbox { return n.deliveries.outbox }
 
 // Redelivered is the number of elements that this node has returned to their keys.
 func (n *Node) Redelivered() *atomic.Int64 { return &n.deliveries.returned }
+
+// DoubtfulPops is the number of pops that this node has left in effect although their client may lack the elements.
+func (n *Node) DoubtfulPops() *atomic.Int64 { return &n.deliveries.doubtful }
 
 // UnconfirmedPops returns the number of unconfirmed pops in the node's shards. A large pop counts once for each 64 KB.
 func (n *Node) UnconfirmedPops() (count int64) {
@@ -61,14 +129,12 @@ func (n *Node) resolveDeliveries(ctx context.Context) {
 		n.Each(func(sh *Shard) {
 			host := resolverHost{sh}
 			if sh.Engine.Keys().UnconfirmedCount() > 0 && host.MayResolve() {
-				r := &redelivery.Resolver{Shard: host, Ask: n.askForDeliveries, Returned: host.noteReturned}
+				r := &redelivery.Resolver{Shard: host, Ask: n.askForDeliveries, Returned: host.noteReturned, Doubted: host.noteDoubted}
 				sh.startJob(jobDeliveries, r.Run)
 			}
 		})
 	}
 }
-
-var errUnknownIssuer = errors.New("the node of the tickets is not in the cluster")
 
 // askForDeliveries implements redelivery.Resolver.Ask.
 func (n *Node) askForDeliveries(ctx context.Context, q control.DeliveryQuery) (control.DeliveryReport, error) {
@@ -83,7 +149,7 @@ func (n *Node) askForDeliveries(ctx context.Context, q control.DeliveryQuery) (c
 			}
 		}
 	}
-	return control.DeliveryReport{}, errUnknownIssuer
+	return control.DeliveryReport{}, redelivery.ErrUnknownNode
 }
 
 // resolverHost implements redelivery.Shard, which documents its methods.
@@ -114,4 +180,12 @@ func (h resolverHost) noteReturned(elements int64, silent bool) {
 	if silent {
 		n.log.Info("returned popped elements to their keys, because the node of their clients does not answer", "shard", h.shard.ID, "elements", elements)
 	}
+}
+
+// noteDoubted implements redelivery.Resolver.Doubted.
+func (h resolverHost) noteDoubted(db int, key string, notes int64) {
+	n := h.shard.Node
+	n.deliveries.doubtful.Add(notes)
+	n.log.Warn("popped elements may not have reached their clients, whose node was lost; with REDELIVER yes they would return",
+		"database", db, "key", key, "pops", notes)
 }

@@ -23,6 +23,8 @@ type Writer struct {
 	// Spool, if set, receives the output whenever Buf grows large. Buf then holds only the tail of the output, so the
 	// owner must use EndReply, Output, Truncate and Reset.
 	Spool *spool.Pool
+	// Overdraws is spool.Buffer.Overdraws for the current reply.
+	Overdraws bool
 
 	spoolState
 	errorCount   int

@@ -1,7 +1,6 @@
 package resp
 
 import (
-	"bytes"
 	"strconv"
 
 	"github.com/larder-db/larder/engine/reply"
@@ -51,11 +50,6 @@ func (w *Writer) Reset() {
 // noRoomError begins the error that replaces a reply for which the spool has no room.
 const noRoomError = "ERR the command was executed, but there is no room for its reply: "
 
-// IsLost reports whether r is the error with which EndReply has replaced a reply, on any node.
-func (r Reply) IsLost() bool {
-	return bytes.HasPrefix(r.Prefix(1+len(noRoomError)), []byte("-"+noRoomError))
-}
-
 // EndReply completes a reply. If the spool had no room for the reply, EndReply replaces it with an error and returns the cause.
 func (w *Writer) EndReply() (err error) {
 	if err = w.spoolErr; err != nil {
@@ -99,6 +93,7 @@ func (w *Writer) spill(data []byte) {
 		if w.spooled == nil {
 			w.spooled = w.Spool.NewBuffer()
 		}
+		w.spooled.Overdraws = w.Overdraws
 		n, err := w.spooled.Write(w.Buf)
 		w.Buf = w.Buf[:copy(w.Buf, w.Buf[n:])]
 		if err == nil && len(data) > maxUnspooled {
@@ -131,7 +126,7 @@ func (w *Writer) EndBulk() { w.Buf = append(w.Buf, '\r', '\n') }
 
 // NewSection implements reply.Spooler.
 func (w *Writer) NewSection() reply.Section {
-	return &section{Writer: Writer{RESP3: w.RESP3, Spool: w.Spool}, parent: w}
+	return &section{Writer: Writer{RESP3: w.RESP3, Spool: w.Spool, Overdraws: w.Overdraws}, parent: w}
 }
 
 // section implements reply.Section.

@@ -70,7 +70,7 @@ func (b *batch) revokeLease(i int) {
 func (b *batch) voidNewLeases(i int) {
 	c, leases := &b.commands.Calls()[i], b.owner.shard.Leases
 	isExpiry := b.pending[i].entry == b.loop.host.expireEntry // an old value may expire while its replacement is being built
-	if c.Local || isExpiry || b.pending[i].keepsText || !leases.Any() {
+	if c.Local || isExpiry || b.pending[i].isInternal || !leases.Any() {
 		return
 	}
 	args := b.argsOf(i)

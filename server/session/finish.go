@@ -15,7 +15,7 @@ import (
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/multi"
-	"github.com/larder-db/larder/server/session/internal/tickets"
+	"github.com/larder-db/larder/server/session/internal/replies"
 )
 
 // The last stage has the rules that apply to the outcome of a request. Every executor ends in finish, exactly once per request.
@@ -123,6 +123,7 @@ func (s *session) finish(c *call, o *outcome) {
 		c.exec.firstMessageID = c.messageID
 		if c.exec.serverSteps == multi.PublishingSteps {
 			w := s.host.newWriter(c.resp3)
+			w.Overdraws = c.mayPopWithoutTicket()
 			defer w.Reset()
 			reply = c.exec.completeWithMessages(w, reply)
 		} else {
@@ -132,9 +133,21 @@ func (s *session) finish(c *call, o *outcome) {
 	if c.stream != nil {
 		c.protectReply(o, reply)
 	}
+	if replies.IsUnknownOutcome(reply) && s.closesOnUnknownOutcome(c) {
+		reply = replies.CloseInstead
+	}
 	if c.silent {
 		reply = resp.Reply{}
 	}
+	if s.tickets != nil {
+		s.deliverWithTickets(c, o, reply)
+	} else {
+		s.deliver(c, reply)
+	}
+}
+
+// deliver passes a call's reply to the output.
+func (s *session) deliver(c *call, reply resp.Reply) {
 	switch c.delivery {
 	case afterCalls:
 		s.sendReply(reply)
@@ -143,10 +156,16 @@ func (s *session) finish(c *call, o *outcome) {
 	case atOnce:
 		s.replies.Send(reply)
 	}
-	if c.ticket != nil {
-		c.ticket.Source = tickets.Source{DB: int16(c.db), Slot: int16(c.slot)}
-		s.tickets.Answered(c.ticket, c.callsUntilSent(s.replies.Issued()), o.ofPop())
+}
+
+// closesOnUnknownOutcome reports whether the connection closes in place of the call's INDETERMINATE. Job frameworks reconnect after
+// that, but may exit on an unexpected error. Other clients get the error, because their libraries would repeat the write. A trusted
+// connection leads to the client's node, which decides.
+func (s *session) closesOnUnknownOutcome(c *call) bool {
+	if s.conn == nil || s.conn.Trusted() {
+		return false
 	}
+	return c.worker || c.entry != nil && c.entry.takesJobs || s.host.Node.DatabaseSettings(c.db).Redeliver
 }
 
 // record adds a command that has ended, alone or in a transaction, to the statistics, the slow log, the latency monitor and

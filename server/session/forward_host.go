@@ -18,6 +18,7 @@ type leaderSession struct {
 	namedShard    uint32           // origin.Introduction.Shard
 	vouchedTerm   uint64           // dispatch.Vouch.Term
 	vouchedInput  uint64           // session.inputs when that was last checked
+	receivedAt    uint64           // the position in tickets.Queue.Received
 	era           int64            // the scriptcache.Cache.Era of the link
 	loadedScripts map[string]int64 // by hash, the localRuns at which a script was last sent
 }
@@ -88,6 +89,9 @@ func (h streamHost) Prepare(call *dispatch.Call) (p dispatch.Preamble) {
 	p.Scripts = u.scriptsToLoad(c)
 	if c.entry != nil && c.entry.takesTicket {
 		p.Ticket = s.ticketHeader(c)
+	}
+	if s.tickets != nil {
+		p.Received = s.receivedHeader(c, &u.remote.receivedAt)
 	}
 	p.Reads = c.reportsReads
 	if c.part != nil {

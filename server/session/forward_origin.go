@@ -50,6 +50,8 @@ func (s *session) serveNode(r *request) step {
 			s.confirmedShard = nil // the previous vouch may have confirmed it
 		}
 		w.Simple(reply.OK)
+	case name == dispatch.ReceivedCommand:
+		s.acceptReceived(args[len(args)-1], w)
 	case name == origin.Command:
 		s.acceptIntroduction(args, w)
 	case name == pubsub.HearCommand:

@@ -50,8 +50,7 @@ func (b *batch) addWantedTexts() {
 		}
 		if c := t.args; len(b.keptTexts) < maxWantedTexts && !containsCommand(b.keptTexts, c) {
 			b.keptTexts = append(b.keptTexts, c)
-			b.commands.AddWrite(command.Lookup(c[0]), 0, c)
-			b.pending = append(b.pending, pendingReply{call: call{session: b.loop.discard, slot: noSlot}, keepsText: true})
+			b.addInternal(0, c)
 		}
 	}
 	b.owner.wantedTexts = nil

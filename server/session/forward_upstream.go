@@ -106,7 +106,7 @@ func (u *upstream) perform(a *dispatch.Action) {
 	case dispatch.Relay:
 		u.relay(callOf(a.Call), a.Data)
 	case dispatch.Collect:
-		u.collect(a.Data)
+		u.collect(callOf(a.Call), a.Data)
 	case dispatch.Discard:
 		u.discardCollected()
 	case dispatch.ResolveIDs:
@@ -249,9 +249,10 @@ func (u *upstream) relay(c *forwardedCall, part []byte) {
 	s.replies.Enforce(s.outputLimit())
 }
 
-func (u *upstream) collect(part []byte) {
+func (u *upstream) collect(c *forwardedCall, part []byte) {
 	if u.collected == nil {
 		u.collected = u.session.host.newWriter(false)
+		u.collected.Overdraws = c.mayPopWithoutTicket()
 	}
 	u.collected.Raw(part)
 }
@@ -269,7 +270,7 @@ func (u *upstream) answer(c *forwardedCall, last []byte) {
 		u.finish(c, outcomeOf(encoded(last)))
 		return
 	}
-	u.collect(last)
+	u.collect(c, last)
 	if !u.session.host.endReply(u.collected) && c.exec != nil {
 		c.exec.replyLost = true
 	}

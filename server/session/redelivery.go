@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/forwarding/origin"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/tickets"
 )
 
@@ -15,34 +16,31 @@ import (
 // lacks a ticket, and the client's node sends it again with one.
 //
 // A ticket names the client's latest pop whose reply has arrived. If that is the previous blocking pop of the leader's session, the next one
-// confirms it in the same command. A worker therefore has at most one unconfirmed job.
+// confirms it in the same command. A worker therefore has at most one unconfirmed job. With REDELIVER yes, so does the entry of any
+// other write (redelivery_confirm.go).
 //
 // Any other pop gets a ticket if its reply may fit nowhere (redelivery_room.go).
 
 var tooManyTickets = fmt.Sprintf("ERR the client has not read the replies to %d pops that may be redelivered: send shorter pipelines", tickets.MaxOpen)
 
-// startPop is the part of start for a command that takes jobs or a ticket.
+// startPop is the part of start for a command that takes a ticket.
 func (s *session) startPop(r *request) step {
-	s.takesJobs = s.takesJobs || r.entry.takesJobs
 	switch {
-	case !r.entry.takesTicket:
 	case s.origin != nil:
 		if h, ok := s.origin.TakeTicket(); ok {
 			r.ticket = &tickets.Ticket{Ticket: h.Ticket, LastDelivered: h.LastDelivered}
 		}
 	case s.multi == nil:
 		d := s.host.Node.DatabaseSettings(r.db)
-		if !d.NoRedelivery && r.needsTicket(d.Redeliver) || r.mayHaveTicket() && s.host.isShortOfReplyRoom() {
+		if r.mayHaveTicket() && (r.isCovered(d.Redeliver, d.NoRedelivery) || s.host.isShortOfReplyRoom()) {
 			return s.assignTicket(r)
 		}
 	}
 	return proceed
 }
 
-// needsTicket reports whether a pop may be redelivered, unless its database has REDELIVER no. allPops is set for REDELIVER yes.
-func (r *request) needsTicket(allPops bool) bool {
-	return r.mayHaveTicket() && (allPops || r.entry.takesJobs)
-}
+// isCovered reports whether a pop keeps its elements, given whether its database has REDELIVER yes or no.
+func (c *call) isCovered(yes, no bool) bool { return yes || c.entry.takesJobs && !no }
 
 // mayHaveTicket reports whether a pop has a reply that its client waits for.
 func (c *call) mayHaveTicket() bool { return !c.silent && !c.importer }
@@ -51,6 +49,7 @@ func (c *call) mayHaveTicket() bool { return !c.silent && !c.importer }
 func (s *session) issueTicket(c *call) *tickets.Ticket {
 	if s.tickets == nil {
 		s.tickets = s.loop.ticketPoller.NewQueue(s.conn, &s.replies)
+		s.conn.WatchSends(s.tickets)
 	}
 	if c.entry.takesJobs {
 		return s.tickets.IssueNext()
@@ -85,9 +84,10 @@ func (s *session) ticketHeader(c *forwardedCall) []byte {
 
 // ticketToLog returns the ticket with which the leader of a shard logs a pop. The zero value makes it a plain one.
 func (s *session) ticketToLog(r *request, ls *loopShard) (keyspace.Ticket, step) {
-	redelivers, st := s.redelivers(r, ls.shard), proceed
+	yes, no := redeliverSetting(ls.shard, r.db)
+	st := proceed
 	switch {
-	case !redelivers && !s.keepsForReply(r, ls):
+	case !r.mayHaveTicket(), !r.isCovered(yes, no) && !s.keepsForReply(r, ls):
 		return keyspace.Ticket{}, proceed
 	case r.ticket != nil:
 	case s.origin == nil:
@@ -96,21 +96,19 @@ func (s *session) ticketToLog(r *request, ls *loopShard) (keyspace.Ticket, step)
 		st = s.refuseForwarded(r)
 	}
 	t := r.ticket.Value()
-	t.AtMostOnce = !redelivers && t.Number != 0
+	t.AtMostOnce = !yes && t.Number != 0
 	return t, st
 }
 
-// redelivers reports whether the elements of a pop return to their key unless the client is known to have them. The settings of a
-// new shard may lag, so this node's count too.
-func (s *session) redelivers(r *request, sh *node.Shard) bool {
-	logged, own := sh.Engine.Keys().DatabaseSettings().Of(r.db), s.host.Node.DatabaseSettings(r.db)
-	switch {
-	case logged.NoRedelivery, own.NoRedelivery && logged.Revision == 0:
-		return false
-	case r.ticket == nil:
-		return r.needsTicket(logged.Redeliver)
+// redeliverSetting reports whether a database has REDELIVER yes or no. A new shard may have logged no settings yet, and the
+// node's then apply.
+func redeliverSetting(sh *node.Shard, db int) (yes, no bool) {
+	logged := sh.Engine.Keys().DatabaseSettings().Of(db)
+	if logged.Revision != 0 || logged.Redeliver || logged.NoRedelivery {
+		return logged.Redeliver, logged.NoRedelivery
 	}
-	return r.entry.takesJobs || logged.Redeliver || own.Redeliver
+	own := sh.Node.DatabaseSettings(db)
+	return own.Redeliver, own.NoRedelivery
 }
 
 // keptPop is a blocking pop that this node has run as the leader of a shard.
@@ -123,7 +121,7 @@ type keptPop struct {
 // confirmedBy returns the pop if the given one can confirm it, and otherwise the zero value.
 func (p *keptPop) confirmedBy(next *request, sh *node.Shard) command.KeptPop {
 	if t := next.ticket; t != nil && p.db == next.db && p.shard == sh.ID {
-		if p.Receipt.Ticket() == (keyspace.Ticket{Node: t.Node, Number: t.LastDelivered}) {
+		if kept := p.Receipt.Ticket(); kept.Node == t.Node && kept.Number == t.LastDelivered {
 			return p.KeptPop
 		}
 	}
@@ -139,16 +137,31 @@ func isEmptyReply(reply []byte) bool {
 	return false
 }
 
-// ofPop classifies the reply of a pop.
-func (o *outcome) ofPop() tickets.Outcome {
+// hasElements reports whether the reply of a pop is neither empty nor an error.
+func (o *outcome) hasElements() bool {
 	isEmpty := !o.isTail && o.reply.Spooled == nil && isEmptyReply(o.reply.Bytes)
-	switch {
-	case !isEmpty && !o.failed():
-		return tickets.HasElements
-	case !isEmpty && !o.isTail && o.reply.IsLost():
-		return tickets.IsLost
+	return !isEmpty && !o.failed()
+}
+
+// deliverWithTickets is deliver for a client that has had tickets.
+func (s *session) deliverWithTickets(c *call, o *outcome, reply resp.Reply) {
+	t := c.ticket
+	if t == nil {
+		if !o.failed() && c.mayChangeData() {
+			s.tickets.EndGrace()
+		}
+		s.deliver(c, reply)
+		return
 	}
-	return tickets.HasNone
+	minEnd := s.conn.OutputEnd() + uint64(reply.Len())
+	if c.delivery == afterCalls {
+		s.queueReply(reply) // sendReply could send it before the ticket is marked
+	} else {
+		s.deliver(c, reply)
+	}
+	t.Source = tickets.Source{DB: int16(c.db), Slot: int16(c.slot)}
+	t.Redelivers = s.host.Node.DatabaseSettings(c.db).Redeliver
+	s.tickets.Answered(t, c.callsUntilSent(s.replies.Issued()), minEnd, o.hasElements())
 }
 
 // callsUntilSent returns how many of the session's calls must have finished for the reply to be in the output. issued is their number.

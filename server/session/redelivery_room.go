@@ -4,14 +4,18 @@ import (
 	"bytes"
 	"strconv"
 
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/internal/limits/spool"
 )
 
-// A reply that fits into no spool is replaced by an error, after its command has run. A pop that is not redelivered would then lose
+// A reply that fits into no spool is replaced by an error, after its command has run. A pop that is not covered would then lose
 // its elements. If that can happen, it is logged with keyspace.Ticket.AtMostOnce, and they return to their key after that error.
 //
 // It can happen if the client's node or the leader has less than ampleReplyRoom, or if the elements may exceed half of that. Other
 // pops pay for no ticket.
+//
+// The elements of a script or a transaction cannot return, because its other writes may have copied or counted them. Its reply
+// overdraws the spool instead.
 
 const (
 	// ampleReplyRoom is twice the default limit on an element, in bytes.
@@ -27,10 +31,15 @@ func (h *Host) isShortOfReplyRoom() bool {
 	return belowLimit < ampleReplyRoom || known && free-spool.DiskReserve < ampleReplyRoom
 }
 
-// keepsForReply reports whether the leader logs a pop with keyspace.Ticket.AtMostOnce, given that it is not redelivered.
+// keepsForReply reports whether the leader logs a pop with keyspace.Ticket.AtMostOnce, given that it is not covered.
 // Any ticket is a reason, because only the client's node knows its own room.
 func (s *session) keepsForReply(r *request, ls *loopShard) bool {
-	return r.mayHaveTicket() && (r.ticket != nil || s.host.isShortOfReplyRoom() || ls.mayPopMuch(r))
+	return r.ticket != nil || s.host.isShortOfReplyRoom() || ls.mayPopMuch(r)
+}
+
+// mayPopWithoutTicket reports whether the call is a script or a transaction that may write.
+func (c *call) mayPopWithoutTicket() bool {
+	return c.entry != nil && (c.isExec() || c.entry.Descriptor.Flags&command.RunsScript != 0) && c.mayChangeData()
 }
 
 // mayPopMuch reports whether the elements of a pop may exceed half of ampleReplyRoom.

@@ -11,7 +11,6 @@ type outputOwner struct{ s *session }
 func (o outputOwner) Resume()        { o.s.resumeCommands() }
 func (o outputOwner) Addr() string   { return o.s.clientAddr() }
 func (o outputOwner) IsExempt() bool { return o.s.client.NoEvict }
-func (o outputOwner) IsWorker() bool { return o.s.takesJobs || o.s.identity.IsWorker() }
 
 // newReplyBudget returns the budget that the loops share.
 func (h *Host) newReplyBudget() *replies.Budget {

@@ -78,12 +78,18 @@ func (s *session) writer() *resp.Writer {
 
 // sendReply sends a reply once all earlier calls are answered.
 func (s *session) sendReply(reply resp.Reply) {
-	if len(reply.Bytes) >= replies.MinUncopied && s.replies.MayBypass(reply, s.outputLimit()) {
-		s.loop.endRead() // writers need not wait for the system call
-		s.conn.WriteNow(reply.Bytes)
-	} else {
-		s.replies.Queue(reply)
+	if len(reply.Bytes) < replies.MinUncopied || !s.replies.MayBypass(reply, s.outputLimit()) {
+		s.queueReply(reply)
+		return
 	}
+	s.loop.endRead() // writers need not wait for the system call
+	s.conn.WriteNow(reply.Bytes)
+	s.replies.Enforce(s.outputLimit())
+}
+
+// queueReply is sendReply, but sends nothing before the end of the loop's iteration.
+func (s *session) queueReply(reply resp.Reply) {
+	s.replies.Queue(reply)
 	s.replies.Enforce(s.outputLimit())
 }
 

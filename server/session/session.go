@@ -37,7 +37,6 @@ type session struct {
 	placedUser  string // the user for whom afterLogin has chosen db
 	resp3       bool
 	readOnly    bool // READONLY: replicas may answer
-	takesJobs   bool // it has sent a command with which workers wait for jobs
 	port        PortKind
 	duties      origin.Duties // as origin has determined them
 
@@ -144,7 +143,7 @@ func (s *session) reset() {
 	s.tracking.TurnOff()
 	s.endMonitor()
 	s.db, s.resp3, s.readOnly, s.needsNewProof = 0, false, false, true
-	s.client.Name, s.takesJobs, s.hasSelected, s.placedUser = "", false, false, ""
+	s.client.Name, s.hasSelected, s.placedUser = "", false, ""
 	s.fieldsets.Clear()
 	s.client.replyOff, s.client.silent, s.client.skipNext = false, false, false
 	s.client.NoEvict, s.client.NoTouch, s.client.ImportSource, s.client.Debugs = false, false, false, false

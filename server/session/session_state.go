@@ -39,6 +39,7 @@ type inputState struct {
 type callState struct {
 	replies         replies.Output
 	tickets         *tickets.Queue // nil until the first pop of a direct client needs a ticket
+	confirmer       *popConfirmer  // nil until a write follows a pop with a ticket
 	outbox          outbox.Outbox[*heldPublish]
 	advancingOutbox bool // advanceOutbox is running
 	streak          outbox.Streak

@@ -39,7 +39,7 @@ func (s *session) start(r *request) step {
 	if s.origin != nil {
 		r.takeHeaders(s.origin, s.multi, s.watches.local != nil)
 	}
-	if e := r.entry; e != nil && (e.takesJobs || e.takesTicket) && s.startPop(r) == finished {
+	if e := r.entry; e != nil && e.takesTicket && s.startPop(r) == finished {
 		return finished
 	}
 	if r.user.Quota != (acl.Quota{}) {

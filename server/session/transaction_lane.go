@@ -93,6 +93,9 @@ func (ls *loopShard) sealLane() {
 		a.inFlight, b.fromLane = true, true
 		ls.inFlight++
 		for i := range b.pending {
+			if b.pending[i].isInternal {
+				continue
+			}
 			x := b.pending[i].exec
 			x.showToMonitors(true)
 			x.leaveLane()

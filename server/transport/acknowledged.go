@@ -2,11 +2,15 @@ package transport
 
 import (
 	"errors"
+	"syscall"
 	"time"
 )
 
 // maxAckDelay is how long a closing connection waits for the peer to acknowledge the output that ExpectAck has marked.
 const maxAckDelay = time.Second
+
+// maxResetSilence is the time without input after which a reset may come from a host or proxy that has forgotten the connection.
+const maxResetSilence = 10 * time.Second
 
 var errUnresponsive = errors.New("transport: the peer has acknowledged nothing for the period of tcp-keepalive")
 
@@ -34,7 +38,7 @@ func (c *Conn) ExpectAck() (offset uint64) {
 	if !c.acks.isWaiting() {
 		c.acks.progressAt = c.loop.now
 	}
-	c.acks.expected = c.sent + uint64(c.out.size())
+	c.acks.expected = c.OutputEnd()
 	if c.acks.inferred {
 		c.markDirty() // for markAnswerable, if the output has already been flushed
 	}
@@ -54,7 +58,7 @@ func (c *Conn) Acknowledged() uint64 {
 		return a.acknowledged
 	}
 	timeout := time.Duration(c.loop.server.keepAlive.Load())
-	if offset := c.readableByPeer(); offset > a.acknowledged {
+	if offset := c.readableByPeer(c.unacknowledged); offset > a.acknowledged {
 		a.acknowledged, a.progressAt = offset, c.loop.now
 	} else if timeout > 0 && c.loop.now.Sub(a.progressAt) >= timeout && !c.closing && c.sysfd >= 0 && isUnresponsive(c.sysfd, timeout) {
 		c.fail(errUnresponsive)
@@ -65,10 +69,26 @@ func (c *Conn) Acknowledged() uint64 {
 	return a.acknowledged
 }
 
-// readableByPeer returns an offset up to which the peer's host has the output. With a Unix socket, it may be too low.
-func (c *Conn) readableByPeer() uint64 {
+// acknowledgeByReset counts the transmitted output as acknowledged if the peer has reset the connection soon after it. A kernel
+// delays its acknowledgements, and a reset carries none, so a client that reads a reply and closes with SO_LINGER 0 sends no other
+// sign. A peer that had closed before the output arrived causes EPIPE instead.
+func (c *Conn) acknowledgeByReset() {
+	a, now := c.acks, c.loop.now
+	if !a.isWaiting() || a.inferred || c.sysfd < 0 || c.sawEOF || !errors.Is(c.closeErr, syscall.ECONNRESET) {
+		return
+	}
+	if now.Sub(a.progressAt) >= maxAckDelay || now.Sub(c.lastRead) >= maxResetSilence {
+		return
+	}
+	untransmitted := func() (uint64, bool) { return untransmittedInKernel(c.sysfd) }
+	a.acknowledged = max(a.acknowledged, c.readableByPeer(untransmitted))
+}
+
+// readableByPeer returns an offset up to which the peer's host has the output, if it lacks the socket's last missingBytes. With a
+// Unix socket, it may be too low.
+func (c *Conn) readableByPeer(missingBytes func() (uint64, bool)) uint64 {
 	_, written := c.Traffic() // before the kernel is asked, because a stream writes concurrently
-	missing, ok := c.unacknowledged()
+	missing, ok := missingBytes()
 	if !ok {
 		return 0
 	}
@@ -134,24 +154,43 @@ const (
 
 // sealedRecords has the sizes of the latest TLS records of a connection. The peer can read nothing of an incomplete record.
 type sealedRecords struct {
-	sizes []uint16 // oldest first
-	total uint64
+	sizes         []recordSize // oldest first
+	sealed, plain uint64       // the sums of sizes
+	added         int          // records since endGroup
 }
 
+// recordSize is the size of a record in bytes. plain may be too high.
+type recordSize struct{ sealed, plain uint16 }
+
 func (r *sealedRecords) add(size int) {
-	r.sizes = append(r.sizes, uint16(size))
-	r.total += uint64(size)
+	plain := max(size-minRecordOverhead, 0)
+	r.sizes = append(r.sizes, recordSize{uint16(size), uint16(plain)})
+	r.sealed += uint64(size)
+	r.plain += uint64(plain)
+	r.added++
+}
+
+// endGroup corrects the size of the last record if the given bytes of plaintext have needed no other. Otherwise a short reply, such
+// as that to a PING, would hide the acknowledgement of the end of the previous one.
+func (r *sealedRecords) endGroup(plain int) {
+	if r.added == 1 && len(r.sizes) > 0 {
+		last := &r.sizes[len(r.sizes)-1]
+		r.plain = r.plain - uint64(last.plain) + uint64(plain)
+		last.plain = uint16(plain)
+	}
+	r.added = 0
 }
 
 // unreadable returns an upper bound of the plaintext that the peer cannot read without the last missing bytes of ciphertext.
 // It forgets the complete records.
 func (r *sealedRecords) unreadable(missing uint64) uint64 {
-	for len(r.sizes) > 0 && r.total-uint64(r.sizes[0]) >= missing {
-		r.total -= uint64(r.sizes[0])
+	for len(r.sizes) > 0 && r.sealed-uint64(r.sizes[0].sealed) >= missing {
+		r.sealed -= uint64(r.sizes[0].sealed)
+		r.plain -= uint64(r.sizes[0].plain)
 		r.sizes = r.sizes[1:]
 	}
-	if missing > r.total { // the sizes of earlier records are unknown
+	if missing > r.sealed { // the sizes of earlier records are unknown
 		return missing + maxRecordPlaintext
 	}
-	return r.total - uint64(len(r.sizes))*minRecordOverhead
+	return r.plain
 }

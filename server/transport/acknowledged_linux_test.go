@@ -12,7 +12,7 @@ import (
 )
 
 func TestIncompleteRecordsAreUnreadable(t *testing.T) {
-	const overhead = minRecordOverhead
+	const overhead = minRecordOverhead + 1 // as in TLS 1.3
 	for missing, want := range map[uint64]uint64{
 		0: 0, 1: 300, 300 + overhead: 300, 301 + overhead: 500, 600 + 3*overhead: 600,
 		1000: 1000 + maxRecordPlaintext,
@@ -20,6 +20,7 @@ func TestIncompleteRecordsAreUnreadable(t *testing.T) {
 		var r sealedRecords
 		for _, plaintext := range []int{100, 200, 300} {
 			r.add(plaintext + overhead)
+			r.endGroup(plaintext)
 		}
 		if got := r.unreadable(missing); got != want {
 			t.Errorf("without the last %d bytes, %d are unreadable, want %d", missing, got, want)
@@ -149,4 +150,31 @@ func TestAcknowledgementsAreInferredFromInput(t *testing.T) {
 	})
 	receive(t, "the end", h.reasons)
 	wantAcknowledged("after a command that preceded the reply", first)
+}
+
+// sendLog is a SendWatcher that records the offset up to which the output may be in the kernel.
+type sendLog struct {
+	conn           *Conn
+	before, actual uint64
+}
+
+func (l *sendLog) BeforeSend()             { l.before = l.conn.OutputEnd() }
+func (l *sendLog) AfterSend(offset uint64) { l.actual = offset }
+
+func TestWatcherLearnsWhatStaysInTheProcess(t *testing.T) {
+	const size = 32 << 20 // more than the sockets hold
+	h := newHouse(t, "epoll")
+	h.client()
+	conn := receive(t, "the connection", h.conns)
+	log := &sendLog{conn: conn}
+	onLoop(t, conn, func() bool { conn.WatchSends(log); return true })
+	writeMarked(t, conn, strings.Repeat("x", size))
+	var got sendLog
+	waitFor(t, "a send", func() bool {
+		got = onLoop(t, conn, func() sendLog { return *log })
+		return got.actual > 0
+	})
+	if got.before != size || got.actual >= size {
+		t.Errorf("%d bytes were announced and %d sent, want %d and fewer", got.before, got.actual, size)
+	}
 }

@@ -87,6 +87,7 @@ func (p *epoll) sendBatch(dirty []*Conn) {
 		if t.ring.full() {
 			break
 		}
+		c.beforeSend()
 		t.ring.add(ringSend, s.sysfd, c.out.tail, len(t.sockets))
 		t.sockets = append(t.sockets, s)
 	}

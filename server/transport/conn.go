@@ -33,8 +33,9 @@ type Conn struct {
 
 	out           output
 	lastRead      time.Time
-	pausedInputAt time.Time // see InputDelay
-	acks          *ackState // nil until ExpectAck is called
+	pausedInputAt time.Time   // see InputDelay
+	acks          *ackState   // nil until ExpectAck is called
+	sendWatcher   SendWatcher // may be nil
 
 	peerHungUp atomic.Bool   // a hang-up of which the kernel knows nothing: that of a channel, or a TLS alert
 	records    atomic.Uint32 // see HasUndecryptedInput
@@ -320,7 +321,7 @@ func (c *Conn) finishTurn() {
 	if !c.closing {
 		c.markAnswerable()
 		var err error
-		if drained, err = c.link.flush(c); err != nil {
+		if drained, err = c.flush(); err != nil {
 			c.fail(err)
 		}
 	}
@@ -352,6 +353,7 @@ func (c *Conn) closeForServer() {
 // destroy closes the link, frees the buffers and calls Handler.Closed.
 func (c *Conn) destroy() {
 	c.Acknowledged() // for the handler, while the socket is open
+	c.acknowledgeByReset()
 	c.closing, c.closed = true, true
 	c.link.close()
 	c.out.drop()

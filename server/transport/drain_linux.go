@@ -22,6 +22,12 @@ func unacknowledgedInKernel(fd int) (bytes uint64, ok bool) {
 	return uint64(n), errno == 0
 }
 
+// untransmittedInKernel returns the number of bytes written to a TCP socket that have never left it.
+func untransmittedInKernel(fd int) (bytes uint64, ok bool) {
+	n, err := unix.IoctlGetUint32(fd, unix.SIOCOUTQNSD)
+	return uint64(n), err == nil
+}
+
 // kernelHidesAcks reports whether unacknowledgedInKernel fails or always returns 0, as it does under gVisor.
 func kernelHidesAcks() bool {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)

@@ -8,6 +8,8 @@ func unreadInKernel(int) int { return 0 }
 
 func unacknowledgedInKernel(int) (bytes uint64, ok bool) { return 0, true }
 
+func untransmittedInKernel(int) (bytes uint64, ok bool) { return 0, false }
+
 func kernelHidesAcks() bool { return false }
 
 func isUnresponsive(int, time.Duration) bool { return false }

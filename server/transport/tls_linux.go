@@ -196,6 +196,9 @@ func (s *tlsSocket) flush(c *Conn) (drained bool, err error) {
 			s.scratch.sealed = s.scratch.sealed[:0]
 			return false, fmt.Errorf("transport: write: %w", err)
 		}
+		if c.acks != nil {
+			c.acks.records.endGroup(s.plainSize)
+		}
 		written += s.plainSize
 		c.recordWrite(s.plainSize)
 		err = s.writeSealed()

@@ -141,6 +141,7 @@ func (p *Process) resetStats(h *session.Host) {
 	h.Scripts.Evicted.Store(0)
 	h.Node.Expired.Store(0)
 	h.Node.Redelivered().Store(0)
+	h.Node.DoubtfulPops().Store(0)
 	h.Node.Outbox().ResetPops.Store(0)
 	h.Node.ExpiredIn.Reset()
 	for _, sh := range h.Node.Local() {

@@ -117,6 +117,7 @@ func infoExpiryAndEviction(f *infoSnapshot, b *infoText) {
 	b.int("larder_placement_refusals", f.host.PlacementRefusals())
 	b.int("larder_lost_replies", f.host.LostReplies.Load())
 	b.int("larder_redelivered_elements", n.Redelivered().Load())
+	b.int("larder_doubtful_pops", n.DoubtfulPops().Load())
 	b.int("larder_reset_pops", n.Outbox().ResetPops.Load())
 	b.int("larder_unconfirmed_pops", n.UnconfirmedPops())
 	b.int("larder_unfinished_scripts", unfinishedScripts(n))

@@ -52,6 +52,23 @@ var All = []Mutation{
 		{"raftfsm/batch_term.go", "if !errors.Is(err, raft.ErrLeadershipLost)", "@ || MUTATED"},
 	}},
 
+	// Pops.
+	{"unsent-pop-stays", "redelivery isolate", []Edit{
+		{"server/internal/forwarding/redelivery/round.go", "case isDelivered.has(n.Number())", "@ || MUTATED && isWithheld.has(n.Number())"},
+	}},
+	{"sent-pop-returns", "single-node histories kill", []Edit{
+		{"server/internal/forwarding/redelivery/trail.go", "state ticketState) {\n\tt.access(", "state ticketState) { if MUTATED { return }\n\tt.access("},
+	}},
+	{"doubtful-pop-returns", "single-node histories power", []Edit{
+		{"server/session/redelivery.go", "t.AtMostOnce = !yes", "@ && !MUTATED"},
+	}},
+	{"doubtful-job-stays", "single-node histories power", []Edit{
+		{"server/session/redelivery.go", "return logged.Redeliver", "@ && !MUTATED"},
+	}},
+	{"write-confirms-no-pop", "single-node histories power", []Edit{
+		{"server/session/redelivery_confirm.go", "func (b *batch) addConfirmations(s *session) {", "@if MUTATED { return };"},
+	}},
+
 	// Features.
 	{"lock-evicted", "db-limit locks", []Edit{
 		{"engine/keyspace/evict_spared.go", "n.Kept || n.Kind == Locked", "@ && !MUTATED"},

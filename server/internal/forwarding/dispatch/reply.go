@@ -74,7 +74,7 @@ func (s *Stream) receivePart(c *Call, part []byte) {
 	if in.relayed == 0 && !s.mayRelay(c, in.collected+len(part)) {
 		in.collected += len(part)
 		in.keepHead(part)
-		s.emit(Action{Kind: Collect, Data: part})
+		s.emit(Action{Kind: Collect, Call: c, Data: part})
 		return
 	}
 	s.overtake(c, s.answerLocally)

@@ -55,7 +55,7 @@ const (
 	AnswerEarly   // Call is Decided by the witness, while its link works
 	AnswerDecided // Call has a final Status
 	Relay         // pass the collected parts and Data, a part of the reply to Call, on to the client
-	Collect       // keep Data, a part of a reply that is needed as a whole
+	Collect       // keep Data, a part of the reply to Call that is needed as a whole
 	Discard       // drop the collected parts
 	ResolveIDs    // put the IDs of Data, a WaitingNotice, into the request of Call
 	Reroute       // Calls have left the stream; answer those with a final Status, and submit the others where their keys are

@@ -35,6 +35,10 @@ const (
 	// TicketCommand has one argument: the origin.TicketHeader of the next pop.
 	TicketCommand = "LARDER.TICKET"
 
+	// ReceivedCommand has one argument: the encoded tickets of pops whose replies the client has. Its next write confirms them. It
+	// needs command.ConfirmedPopsLevel.
+	ReceivedCommand = "LARDER.RECEIVED"
+
 	// ReadsCommand with BEGIN makes the leader collect the keys that scripts read. END, which is a hidden call, returns them,
 	// or null if they are not all known.
 	ReadsCommand = "LARDER.READS"
@@ -81,6 +85,7 @@ type Preamble struct {
 	Vouch         *Vouch
 	Scripts       []string // sources for SCRIPT LOAD
 	Ticket        []byte
+	Received      []byte
 	Reads         bool
 	messageID     uint64
 	Part          *PartHeader
@@ -112,6 +117,9 @@ func (p *Preamble) Encode(at *Position, leading int) (b []byte, skip int, seq ui
 	}
 	if p.Ticket != nil {
 		w.add(TicketCommand, string(p.Ticket))
+	}
+	if p.Received != nil {
+		w.add(ReceivedCommand, string(p.Received))
 	}
 	if p.Reads {
 		w.add(ReadsCommand, "BEGIN")

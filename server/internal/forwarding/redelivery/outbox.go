@@ -1,20 +1,25 @@
 // Package redelivery returns popped elements to their queue if they have not reached a client.
 //
 //  1. The client's node issues a ticket for each pop, and records it in its Outbox as pending.
+//
 //  2. The pop is logged with the ticket, and keeps its elements in the shard's state (keyspace.Unconfirmed).
-//  3. The node marks the ticket delivered once the client's host has acknowledged the reply. It drops the ticket if the reply
-//     is an error, or if the connection ends first.
-//  4. The shard's leader asks the node about the tickets that it finds in the state (Resolver). It deletes the elements of
-//     delivered ones, and returns those of unknown ones.
 //
-// A worker's next blocking pop confirms its previous one by itself (server/session/redelivery.go), so step 4 is left with the pops
-// that no other follows soon.
+//  3. The node marks the ticket sent just before it passes the reply to the kernel, and delivered once the client's host has
+//     acknowledged it. It cancels the ticket if the reply is an error, or if the connection ends first.
 //
-// Forgetting a ticket can therefore cause a duplicate, but never a loss. A restarted node needs no special case, because it
-// knows no ticket. A node that does not answer for five seconds is treated like one.
+//  4. The shard's leader asks the node about the tickets that it finds in the state (Resolver), and deletes or returns their elements:
 //
-// The opposite holds for a pop that the leader logs with keyspace.Ticket.AtMostOnce. Its elements return only if the node reports
-// that their reply has found no room. Forgetting such a ticket can cause a loss, but no duplicate.
+//     the ticket is                     with keyspace.Ticket.AtMostOnce   without, for REDELIVER yes
+//     delivered                         deleted                           deleted
+//     cancelled before it was sent      returned                          returned
+//     cancelled after it was sent       deleted                           returned
+//     unknown, or its node is silent    deleted, and reported             returned
+//
+// Forgetting a ticket can therefore cause a loss in the first column, and a duplicate in the second, but never the opposite. The
+// states of recent tickets outlive the process (Trail), whose end cancels all pending ones.
+//
+// A client's next blocking pop or write confirms its previous pop by itself (server/session/redelivery.go), so step 4 is left with
+// the pops that no other command follows soon.
 //
 // The leader asks, rather than the client's node confirming, because only the state knows which pops have taken effect and
 // which shard has their elements now. Lost messages, failovers and migrations then need no retries of their own.
@@ -60,7 +65,7 @@ type Outbox struct {
 	node           uint64
 	generationSize int
 
-	// ResetPops counts the pops that were cancelled because their client reset its connection after the reply was written.
+	// ResetPops counts the pops that return because their client reset its connection after the reply was written.
 	ResetPops atomic.Int64
 
 	mu struct {
@@ -69,12 +74,12 @@ type Outbox struct {
 		pending          ticketSet
 		watched          ticketSet // pending tickets whose outcome goes to the journal
 		journal          journal
-		delivered        ticketSet
-		deliveredBefore  ticketSet // the previous generation
-		awaited          ticketSet // delivered tickets that are neither forgotten nor superseded
-		awaitedBefore    ticketSet // the previous generation
-		withheld         ticketSet // see Withhold
-		withheldBefore   ticketSet // the previous generation
+		sending          ticketSet // pending tickets that are marked sent
+		delivered        generations
+		awaited          generations // delivered tickets that are neither forgotten nor superseded
+		withheld         generations // cancelled before they were sent
+		sent             generations // cancelled after they were sent
+		trail            *Trail      // may be nil
 		generationStart  time.Time
 		lastDelivery     time.Time
 		lastResetWarning time.Time
@@ -85,9 +90,28 @@ type Outbox struct {
 // NewOutbox returns an empty outbox. random keeps its tickets apart from those of the node's earlier processes.
 func NewOutbox(node metadata.NodeID, random uint64) *Outbox {
 	o := &Outbox{node: NodeHash(node), generationSize: generationSize}
-	o.mu.lastNumber = random >> 1
+	o.mu.lastNumber = random >> (stateBits + 1)
 	o.mu.journal.start = random>>1 + unknownPosition + 1
+	o.mu.generationStart = time.Now()
 	return o
+}
+
+// UseTrail adds the outcomes that earlier processes have left in a trail, and records further tickets there. No ticket may be pending.
+func (o *Outbox) UseTrail(trail *Trail) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mu.trail, o.mu.lastNumber = trail, trail.align(o.mu.lastNumber)
+	sets := [...]*generations{stateUnsent: &o.mu.withheld, stateSent: &o.mu.sent, stateDelivered: &o.mu.delivered}
+	trail.each(func(number uint64, state ticketState) { sets[state].add(number) })
+}
+
+// CloseTrail closes the trail, if there is one. The replies of pending tickets may be sent no more.
+func (o *Outbox) CloseTrail() error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	trail := o.mu.trail
+	o.mu.trail = nil
+	return trail.close()
 }
 
 // Issued reports whether tickets with the given Node are this outbox's.
@@ -98,43 +122,60 @@ func (o *Outbox) Issue() keyspace.Ticket {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mu.lastNumber++
+	for !o.mu.trail.begin(o.mu.lastNumber, &o.mu.pending) && o.mu.pending.count < trailSlots/2 {
+		o.mu.lastNumber++
+	}
 	o.mu.pending.add(o.mu.lastNumber)
 	return keyspace.Ticket{Node: o.node, Number: o.mu.lastNumber}
 }
 
-// Cancel records that the client will get no elements for some tickets. No query sees only a part of them cancelled.
-func (o *Outbox) Cancel(tickets ...keyspace.Ticket) {
+// MarkSent records whether the kernel may have the whole reply of a pending ticket. The mark must precede the send.
+func (o *Outbox) MarkSent(t keyspace.Ticket, isSent bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, t := range tickets {
-		o.settleLocked(t.Number, true)
+	if isSent {
+		o.mu.sending.add(t.Number)
+		o.mu.trail.update(t.Number, stateSent)
+	} else {
+		o.mu.sending.remove(t.Number)
+		o.mu.trail.update(t.Number, stateUnsent)
 	}
 }
 
-// Withhold is Cancel for a pop whose reply has found no room.
-func (o *Outbox) Withhold(t keyspace.Ticket) {
+// Cancel records that the replies of some tickets will not be acknowledged. Those without the mark of MarkSent must never be sent.
+// No query sees only a part of them cancelled.
+func (o *Outbox) Cancel(tickets ...keyspace.Ticket) {
 	now := time.Now()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.rotateLocked(now)
-	o.settleLocked(t.Number, true)
-	o.mu.withheld.add(t.Number)
+	for _, t := range tickets {
+		if o.mu.sending.has(t.Number) {
+			o.mu.sent.add(t.Number)
+		} else {
+			o.mu.withheld.add(t.Number)
+		}
+		o.settleLocked(t.Number, true)
+	}
 }
 
 // rotateLocked begins a generation if that is due.
 func (o *Outbox) rotateLocked(now time.Time) {
-	if o.mu.delivered.count+o.mu.withheld.count < o.generationSize && now.Sub(o.mu.generationStart) < generationAge {
+	size := o.mu.delivered.current.count + o.mu.withheld.current.count + o.mu.sent.current.count
+	if size < o.generationSize && now.Sub(o.mu.generationStart) < generationAge {
 		return
 	}
-	o.mu.deliveredBefore, o.mu.delivered = o.mu.delivered, ticketSet{}
-	o.mu.awaitedBefore, o.mu.awaited = o.mu.awaited, ticketSet{}
-	o.mu.withheldBefore, o.mu.withheld = o.mu.withheld, ticketSet{}
+	o.mu.delivered.rotate()
+	o.mu.awaited.rotate()
+	o.mu.withheld.rotate()
+	o.mu.sent.rotate()
 	o.mu.generationStart = now
 }
 
 // settleLocked ends the pending state of a ticket.
 func (o *Outbox) settleLocked(number uint64, cancelled bool) {
 	o.mu.pending.remove(number)
+	o.mu.sending.remove(number)
 	if o.mu.watched.remove(number) {
 		o.mu.journal.add(number, cancelled)
 	}
@@ -156,8 +197,8 @@ func (o *Outbox) NoteReset(pops int, now time.Time) (warn bool) {
 func (o *Outbox) Bytes() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	sets := o.mu.pending.bytes() + o.mu.watched.bytes() + o.mu.delivered.bytes() + o.mu.deliveredBefore.bytes()
-	sets += o.mu.awaited.bytes() + o.mu.awaitedBefore.bytes() + o.mu.withheld.bytes() + o.mu.withheldBefore.bytes()
+	sets := o.mu.pending.bytes() + o.mu.watched.bytes() + o.mu.sending.bytes()
+	sets += o.mu.delivered.bytes() + o.mu.awaited.bytes() + o.mu.withheld.bytes() + o.mu.sent.bytes()
 	return sets + int64(o.mu.pending.count)*openTicketBytes + int64(cap(o.mu.journal.numbers))*8
 }
 
@@ -170,6 +211,7 @@ func (o *Outbox) Deliver(t keyspace.Ticket) {
 	o.settleLocked(t.Number, false)
 	o.mu.delivered.add(t.Number)
 	o.mu.awaited.add(t.Number)
+	o.mu.trail.update(t.Number, stateDelivered)
 	o.mu.lastDelivery = now
 }
 
@@ -178,13 +220,7 @@ func (o *Outbox) Deliver(t keyspace.Ticket) {
 func (o *Outbox) Supersede(t keyspace.Ticket) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.stopAwaitingLocked(t.Number)
-}
-
-func (o *Outbox) stopAwaitingLocked(number uint64) {
-	if !o.mu.awaited.remove(number) {
-		o.mu.awaitedBefore.remove(number)
-	}
+	o.mu.awaited.remove(t.Number)
 }
 
 // Answer answers a leader's query.
@@ -201,16 +237,17 @@ func (o *Outbox) Answer(q control.DeliveryQuery) (report control.DeliveryReport,
 			if q.Since != 0 {
 				o.mu.watched.add(number)
 			}
-		case o.mu.delivered.has(number), o.mu.deliveredBefore.has(number):
+		case o.mu.delivered.has(number):
 			report.Delivered = append(report.Delivered, number)
-		case o.mu.withheld.has(number), o.mu.withheldBefore.has(number):
+		case o.mu.withheld.has(number):
 			report.Withheld = append(report.Withheld, number)
+		case o.mu.sent.has(number):
+			report.Sent = append(report.Sent, number)
 		}
 	}
 	for _, number := range q.Forget {
 		o.mu.delivered.remove(number)
-		o.mu.deliveredBefore.remove(number)
-		o.stopAwaitingLocked(number)
+		o.mu.awaited.remove(number)
 	}
 	if q.Since != 0 {
 		report.Changes = o.mu.journal.changesSince(q.Since)
@@ -223,7 +260,7 @@ func (o *Outbox) Answer(q control.DeliveryQuery) (report control.DeliveryReport,
 }
 
 func (o *Outbox) allConfirmedLocked() bool {
-	return o.mu.awaited.count+o.mu.awaitedBefore.count == 0
+	return o.mu.awaited.count() == 0
 }
 
 // AwaitConfirmed waits briefly until the leaders have confirmed all deliveries, so that a planned stop repeats none.

@@ -3,6 +3,7 @@ package redelivery
 import (
 	"bytes"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -28,6 +29,9 @@ const (
 	// that one pause of this process is no evidence against it.
 	silenceTimeout = 5 * time.Second
 	minFailures    = 3
+	// restartTimeout replaces silenceTimeout for tickets with AtMostOnce, unless the node has left the cluster. Only the node can
+	// tell whether their elements may return, and it still can after a crash.
+	restartTimeout = 5 * time.Minute
 
 	// A round covers all notes of a node that are not parked, so that it keeps pace with the pops. It handles them in pieces of
 	// maxNotesPerEntry.
@@ -40,6 +44,9 @@ const (
 	// maxPostponements limits the consecutive rounds that return nothing for the sake of the order; see round.noteChanges.
 	maxPostponements = 2
 )
+
+// ErrUnknownNode is the error of Resolver.Ask for a node that is not in the cluster.
+var ErrUnknownNode = errors.New("the node of the tickets is not in the cluster")
 
 // Shard is what a Resolver needs of a replica.
 type Shard interface {
@@ -62,6 +69,8 @@ type Resolver struct {
 	Ask func(ctx context.Context, q control.DeliveryQuery) (control.DeliveryReport, error)
 	// Returned is called with the number of elements that an entry has returned. silent reports that their node has not answered.
 	Returned func(elements int64, silent bool)
+	// Doubted is called with the number of a key's notes that were deleted although their client may lack the elements.
+	Doubted func(db int, key string, notes int64)
 }
 
 // issuer is the state of the queries to one node. While busy is set, it belongs to the goroutine of a round.
@@ -75,6 +84,7 @@ type issuer struct {
 	postponements int              // consecutive
 	failures      int              // consecutive
 	failingSince  time.Time
+	hasLeft       bool // the last failure was ErrUnknownNode
 	retryAt       time.Time
 }
 
@@ -143,6 +153,7 @@ func (r *Resolver) query(ctx context.Context, x *issuer, q control.DeliveryQuery
 	report, err := r.Ask(ctx, q)
 	if err != nil {
 		x.failures++
+		x.hasLeft = errors.Is(err, ErrUnknownNode)
 		return control.DeliveryReport{}, false
 	}
 	x.failures = 0
@@ -152,3 +163,6 @@ func (r *Resolver) query(ctx context.Context, x *issuer, q control.DeliveryQuery
 func (x *issuer) isSilent() bool {
 	return x.failures >= minFailures && time.Since(x.failingSince) >= silenceTimeout
 }
+
+// mayRestart reports whether a silent node is still expected to answer.
+func (x *issuer) mayRestart() bool { return !x.hasLeft && time.Since(x.failingSince) < restartTimeout }

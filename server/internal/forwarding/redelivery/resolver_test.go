@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,6 +21,7 @@ type fakeShard struct {
 	mu       sync.Mutex
 	notes    keyspace.PopIndex
 	returned []keyspace.Ticket
+	doubted  int64
 	frozen   bool // commands have no effect
 	replaced bool // the key has another type, so notes are deleted and no element returns
 	nodes    map[uint64]*Outbox
@@ -36,6 +38,7 @@ func startResolver(t *testing.T, outboxes ...*Outbox) *fakeShard {
 		s.nodes[o.node] = o
 	}
 	r := &Resolver{Shard: s, Ask: s.ask, Returned: func(int64, bool) {}}
+	r.Doubted = func(_ int, _ string, notes int64) { s.locked(func() { s.doubted += notes }) }
 	var running sync.WaitGroup
 	running.Go(func() {
 		for t.Context().Err() == nil {
@@ -183,24 +186,54 @@ func TestSlowWorkersDelayNoOtherPop(t *testing.T) {
 	})
 }
 
+func (s *fakeShard) popAtMostOnce(o *Outbox) keyspace.Ticket {
+	ticket := o.Issue()
+	ticket.AtMostOnce = true
+	s.notes.Add(keyspace.PopNote{Key: "jobs", Receipt: new(keyspace.Tx).NewReceipt(ticket, 0)}, 0)
+	return ticket
+}
+
+func (s *fakeShard) wantDoubted(t *testing.T, want int64) {
+	t.Helper()
+	s.locked(func() {
+		if s.doubted != want {
+			t.Errorf("%d pops are reported as doubtful, want %d", s.doubted, want)
+		}
+	})
+}
+
 func TestAtMostOnceTicketReturnsOnlyIfWithheld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, earlier, silent := NewOutbox("a", 0), NewOutbox("a", 1<<40), NewOutbox("b", 0)
 		s := startResolver(t, o)
-		pop := func(issuer *Outbox) keyspace.Ticket {
-			ticket := issuer.Issue()
-			ticket.AtMostOnce = true
-			s.notes.Add(keyspace.PopNote{Key: "jobs", Receipt: new(keyspace.Tx).NewReceipt(ticket, 0)}, 0)
-			return ticket
-		}
-		delivered, cancelled, withheld := pop(o), pop(o), pop(o)
-		pop(earlier)
-		pop(silent)
-		s.wantAfter(t, time.Minute, 3)
+		delivered, sent, withheld := s.popAtMostOnce(o), s.popAtMostOnce(o), s.popAtMostOnce(o)
+		s.popAtMostOnce(earlier)
+		s.popAtMostOnce(silent)
+		s.wantAfter(t, time.Minute, 4)
+		s.wantDoubted(t, 1)
 		o.Deliver(delivered)
-		o.Cancel(cancelled)
-		o.Withhold(withheld)
-		s.wantAfter(t, 100*time.Millisecond, 0, withheld)
+		o.MarkSent(sent, true)
+		o.Cancel(sent, withheld)
+		s.wantAfter(t, 100*time.Millisecond, 1, withheld)
+		s.wantAfter(t, restartTimeout, 0, withheld)
+		s.wantDoubted(t, 2)
+	})
+}
+
+func TestCrashOfAProcessLeavesNoDoubt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		words := make([]atomic.Uint64, TrailWords)
+		crashed, restarted := NewOutbox("a", 0), NewOutbox("a", 1<<40)
+		crashed.UseTrail(NewTrail(words))
+		s := startResolver(t)
+		unsent := s.popAtMostOnce(crashed)
+		crashed.MarkSent(s.popAtMostOnce(crashed), true)
+		crashed.Deliver(s.pop(crashed))
+		s.wantAfter(t, 3*time.Second, 3)
+		restarted.UseTrail(NewTrail(words))
+		s.locked(func() { s.nodes[restarted.node] = restarted })
+		s.wantAfter(t, 2*time.Second, 0, unsent)
+		s.wantDoubted(t, 0)
 	})
 }
 
@@ -279,7 +312,7 @@ func TestOutboxIsBounded(t *testing.T) {
 	for range 2*o.generationSize + 10 {
 		o.Deliver(o.Issue())
 	}
-	if n := o.mu.delivered.count + o.mu.deliveredBefore.count; n > 2*o.generationSize || n < o.generationSize {
+	if n := o.mu.delivered.count(); n > 2*o.generationSize || n < o.generationSize {
 		t.Errorf("the outbox has %d tickets, want one to two generations of %d", n, o.generationSize)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/internal/local"
 )
 
@@ -19,7 +20,7 @@ type round struct {
 	issuer *issuer
 
 	forget        []uint64 // confirmed tickets that the node still has
-	silent        bool     // the node does not answer, so all of its elements return
+	silent        bool     // the node does not answer, so all of its tickets count as unknown
 	postponed     bool     // no more elements return in this round
 	confirmations []chan confirmation
 	passed        []uint64 // pending tickets of earlier pieces, whose notes are not parked
@@ -38,7 +39,7 @@ func (r *round) run(ctx context.Context) bool {
 	for at := (keyspace.PopCursor{Node: x.node}); ok && (!at.Done || len(r.forget) > 0); {
 		notes := r.Shard.Previous(&at, maxNotesPerEntry)
 		ok = r.resolve(ctx, notes)
-		if !ok && !r.silent && ctx.Err() == nil && x.isSilent() { // all elements return, beginning with the newest
+		if !ok && !r.silent && ctx.Err() == nil && x.isSilent() { // again from the newest note
 			r.Shard.Index().UnparkAll(x.node)
 			r.silent, r.postponed, r.forget, r.passed = true, false, nil, nil
 			at, ok = keyspace.PopCursor{Node: x.node}, true
@@ -52,7 +53,7 @@ func (r *round) run(ctx context.Context) bool {
 	} else {
 		x.postponements = 0
 	}
-	return ok
+	return ok && !r.silent
 }
 
 // resolve parks, confirms or returns one piece of the notes, and reports whether the round may continue.
@@ -61,19 +62,25 @@ func (r *round) resolve(ctx context.Context, notes []keyspace.PopNote) bool {
 	if !ok {
 		return false
 	}
-	isDelivered, isPending, isWithheld := setOf(report.Delivered), setOf(report.Pending), setOf(report.Withheld)
-	var delivered, pending, lost []keyspace.PopNote
+	isDelivered, isPending := setOf(report.Delivered), setOf(report.Pending)
+	isWithheld, isSent := setOf(report.Withheld), setOf(report.Sent)
+	var delivered, pending, lost, doubtful []keyspace.PopNote
 	for _, n := range notes {
 		switch {
 		case isDelivered.has(n.Number()):
 			delivered = append(delivered, n)
 		case isPending.has(n.Number()):
 			pending = append(pending, n)
-		case keyspace.Receipt(n.Receipt).Ticket().AtMostOnce && !isWithheld.has(n.Number()): // the client may have its elements
-			delivered = append(delivered, n)
-		default:
+		case isWithheld.has(n.Number()), !keyspace.Receipt(n.Receipt).Ticket().AtMostOnce:
 			lost = append(lost, n)
+		case isSent.has(n.Number()):
+			delivered = append(delivered, n)
+		case !r.silent || !r.issuer.mayRestart():
+			doubtful = append(doubtful, n)
 		}
+	}
+	if !r.giveUp(ctx, doubtful) {
+		return false
 	}
 	if len(delivered) > 0 && !r.confirm(ctx, delivered, report.Delivered) {
 		return false
@@ -166,6 +173,24 @@ func (r *round) awaitConfirmation() bool {
 	return c.err == nil
 }
 
+// giveUp deletes and reports notes whose elements may or may not have reached a client. It reports whether it has.
+func (r *round) giveUp(ctx context.Context, notes []keyspace.PopNote) bool {
+	if len(notes) == 0 {
+		return true
+	}
+	groups := groupByKey(notes)
+	deleted := make(keyCounts, len(groups))
+	if err := r.proposeTo(ctx, command.ConfirmArgs, groups, deleted); err != nil {
+		return false
+	}
+	for i, ofKey := range groups {
+		if count := deleted[i].Keys; count > 0 { // the index may list notes that no longer exist
+			r.Doubted(ofKey[0].DB, ofKey[0].Key, count)
+		}
+	}
+	return true
+}
+
 // giveBack returns the elements of notes to their keys, and reports whether it has.
 func (r *round) giveBack(ctx context.Context, notes []keyspace.PopNote) bool {
 	for part := range slices.Chunk(notes, maxReturnsPerEntry) {
@@ -182,22 +207,48 @@ func (r *round) giveBack(ctx context.Context, notes []keyspace.PopNote) bool {
 	return true
 }
 
-// propose logs one command for each key of the notes, and returns the sum of the replies. It reorders notes.
-func (r *round) propose(ctx context.Context, encode func(string, []keyspace.Receipt) [][]byte, notes []keyspace.PopNote) (int64, error) {
-	slices.SortStableFunc(notes, func(a, b keyspace.PopNote) int { return cmp.Or(cmp.Compare(a.DB, b.DB), cmp.Compare(a.Key, b.Key)) })
-	var sum local.RemovedKeyCounter
-	b := &engine.Batch{Replies: &sum}
+// keyCounts receives the integer replies of proposeTo, one for each key.
+type keyCounts []local.RemovedKeyCounter
+
+func (c keyCounts) Begin(i int) reply.Writer { return c[i].Begin(i) }
+func (c keyCounts) End(int)                  {}
+
+// groupByKey sorts notes by their database and key, and returns those of each key.
+func groupByKey(notes []keyspace.PopNote) (groups [][]keyspace.PopNote) {
+	compare := func(a, b keyspace.PopNote) int { return cmp.Or(cmp.Compare(a.DB, b.DB), cmp.Compare(a.Key, b.Key)) }
+	slices.SortStableFunc(notes, compare)
 	for len(notes) > 0 {
-		first := notes[0]
-		var receipts []keyspace.Receipt
-		for len(notes) > 0 && notes[0].DB == first.DB && notes[0].Key == first.Key {
-			receipts, notes = append(receipts, notes[0].Receipt), notes[1:]
+		end := 1
+		for end < len(notes) && compare(notes[0], notes[end]) == 0 {
+			end++
 		}
-		args := encode(first.Key, receipts)
-		b.AddWrite(command.Lookup(args[0]), first.DB, args)
+		groups, notes = append(groups, notes[:end]), notes[end:]
 	}
-	if err := r.Shard.Propose(ctx, b); err != nil {
+	return groups
+}
+
+// encoder returns a command for some notes of a key.
+type encoder func(key string, receipts []keyspace.Receipt) [][]byte
+
+// propose logs one command for each key of the notes, and returns the sum of the replies. It reorders notes.
+func (r *round) propose(ctx context.Context, encode encoder, notes []keyspace.PopNote) (int64, error) {
+	var sum local.RemovedKeyCounter
+	if err := r.proposeTo(ctx, encode, groupByKey(notes), &sum); err != nil {
 		return 0, err
 	}
 	return sum.Keys, nil
+}
+
+// proposeTo logs one command for the notes of each key.
+func (r *round) proposeTo(ctx context.Context, encode encoder, groups [][]keyspace.PopNote, replies engine.Replies) error {
+	b := &engine.Batch{Replies: replies}
+	for _, ofKey := range groups {
+		receipts := make([]keyspace.Receipt, len(ofKey))
+		for i, n := range ofKey {
+			receipts[i] = n.Receipt
+		}
+		args := encode(ofKey[0].Key, receipts)
+		b.AddWrite(command.Lookup(args[0]), ofKey[0].DB, args)
+	}
+	return r.Shard.Propose(ctx, b)
 }

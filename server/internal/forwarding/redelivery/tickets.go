@@ -73,6 +73,21 @@ func setOf(numbers []uint64) (set ticketSet) {
 	return set
 }
 
+// generations is a set of ticket numbers that forgets each at the second rotation. The zero value is empty.
+type generations struct{ current, previous ticketSet }
+
+func (g *generations) add(number uint64)      { g.current.add(number) }
+func (g *generations) has(number uint64) bool { return g.current.has(number) || g.previous.has(number) }
+func (g *generations) count() int             { return g.current.count + g.previous.count }
+func (g *generations) bytes() int64           { return g.current.bytes() + g.previous.bytes() }
+func (g *generations) rotate()                { g.previous, g.current = g.current, ticketSet{} }
+
+func (g *generations) remove(number uint64) {
+	if !g.current.remove(number) {
+		g.previous.remove(number)
+	}
+}
+
 // maxChanges limits the tickets that a report lists as changed. A leader that has missed more asks about all tickets again.
 const maxChanges = 16384
 

@@ -9,6 +9,9 @@ import (
 // Buffer is a sequence of bytes in blocks of a pool. It is not safe for concurrent use, but a Buffer and its clones may be read and
 // released by different goroutines. A nil Buffer is empty.
 type Buffer struct {
+	// Overdraws lets Write exceed the limits of the pool by a margin, for data that cannot be produced again.
+	Overdraws bool
+
 	pool   *Pool
 	blocks []*block
 	start  int // offset of the first byte in blocks[0]
@@ -32,7 +35,7 @@ func (b *Buffer) Write(data []byte) (n int, err error) {
 	for n < len(data) {
 		end := b.start + b.length
 		if end == len(b.blocks)*BlockSize {
-			next, err := b.pool.newBlock()
+			next, err := b.pool.newBlock(b.Overdraws)
 			if err != nil {
 				return n, err
 			}

@@ -27,6 +27,8 @@ const (
 	BlockSize = 256 << 10
 	// DiskReserve is the free disk space that the file leaves to the log and the store, in bytes.
 	DiskReserve = 256 << 20
+	// MaxOverdraft is the number of bytes by which Buffer.Overdraws lets the file exceed its limit. Memory may reach twice its own.
+	MaxOverdraft = 1 << 30
 	// diskCheckBlocks is the number of blocks by which the file grows between two checks of the free space.
 	diskCheckBlocks = 32
 )
@@ -97,8 +99,12 @@ func (p *Pool) InMemory() int64 { return p.memoryUsed.Load() }
 func (p *Pool) OnDisk() int64 { return p.diskUsed.Load() }
 
 // newBlock returns a block with one reference.
-func (p *Pool) newBlock() (*block, error) {
-	s, err := p.allocate()
+func (p *Pool) newBlock(overdraws bool) (*block, error) {
+	memoryLimit, diskLimit := p.memoryLimit.Load(), p.diskLimit.Load()
+	s, err := p.allocate(memoryLimit, diskLimit)
+	if err != nil && overdraws {
+		s, err = p.allocate(2*memoryLimit, diskLimit+MaxOverdraft)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -116,10 +122,10 @@ func (p *Pool) release(b *block) {
 	}
 }
 
-func (p *Pool) allocate() (storage, error) {
+func (p *Pool) allocate(memoryLimit, diskLimit int64) (storage, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.memoryUsed.Load()+BlockSize <= p.memoryLimit.Load() {
+	if p.memoryUsed.Load()+BlockSize <= memoryLimit {
 		memory, ok := pop(&p.mu.idleMemory)
 		if !ok {
 			memory, _ = unix.Mmap(-1, 0, BlockSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON) // on failure, the file is used
@@ -129,14 +135,14 @@ func (p *Pool) allocate() (storage, error) {
 			return storage{memory: memory}, nil
 		}
 	}
-	return p.allocateOnDiskLocked()
+	return p.allocateOnDiskLocked(diskLimit)
 }
 
-func (p *Pool) allocateOnDiskLocked() (storage, error) {
+func (p *Pool) allocateOnDiskLocked(limit int64) (storage, error) {
 	switch {
 	case p.mu.closed:
 		return storage{}, errClosed
-	case p.diskUsed.Load()+BlockSize > p.diskLimit.Load():
+	case p.diskUsed.Load()+BlockSize > limit:
 		return storage{}, ErrLimit
 	case p.mu.file == nil:
 		f, err := fsutil.CreateUnlinked(p.dir, "replies-*.tmp")

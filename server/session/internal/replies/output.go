@@ -18,8 +18,6 @@ type Client interface {
 	Addr() string
 	// IsExempt reports whether the client may exceed its share of the Budget (CLIENT NO-EVICT).
 	IsExempt() bool
-	// IsWorker reports whether the client takes jobs from a queue.
-	IsWorker() bool
 }
 
 // Output writes a client's replies to its connection, in order and within the limits.
@@ -50,29 +48,31 @@ func (o *Output) Init(conn *transport.Conn, scheduler *Scheduler, client Client)
 // unknownOutcome is the reply to a write that may or may not have been applied.
 const unknownOutcome = "-" + gather.Indeterminate + "\r\n"
 
+// closingOutcome is the text of CloseInstead. It is no valid reply.
+const closingOutcome = "?" + unknownOutcome
+
+// CloseInstead replaces a reply for which IsUnknownOutcome is true. When its turn has come, the connection closes.
+var CloseInstead = resp.Reply{Bytes: []byte(closingOutcome)}
+
+// IsUnknownOutcome reports whether a reply is that of a write that may or may not have been applied.
+func IsUnknownOutcome(reply resp.Reply) bool { return string(reply.Bytes) == unknownOutcome }
+
 // Send writes a reply, or a part of one, whose turn has come.
 func (o *Output) Send(reply resp.Reply) {
-	if o.ended || string(reply.Bytes) == unknownOutcome && o.closesOnUnknownOutcome() {
+	switch {
+	case o.ended:
 		return
+	case string(reply.Bytes) == closingOutcome:
+		o.scheduler.budget.Unknown.Add(1)
+		o.End()
+		return
+	case IsUnknownOutcome(reply) && !o.conn.Trusted(): // otherwise the client's node counts it
+		o.scheduler.budget.Unknown.Add(1)
 	}
 	if reply.Spooled != nil {
 		o.conn.WriteSpooled(reply.Spooled)
 	}
 	o.conn.Write(reply.Bytes)
-}
-
-// closesOnUnknownOutcome ends the output of a worker, and reports whether it has. Job frameworks reconnect after a closed connection,
-// but exit on an unexpected error. Other clients get the error, because their libraries would repeat the write after a reconnect.
-// A trusted connection leads to the client's node, which decides.
-func (o *Output) closesOnUnknownOutcome() bool {
-	if o.conn.Trusted() {
-		return false
-	}
-	o.scheduler.budget.Unknown.Add(1)
-	if o.client.IsWorker() {
-		o.End()
-	}
-	return o.ended
 }
 
 // Queue sends a reply, or holds a copy of it until all earlier calls are answered.

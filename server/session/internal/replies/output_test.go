@@ -29,13 +29,11 @@ type fixture struct {
 	posted    []func()
 	resumed   int
 	isExempt  bool
-	isWorker  bool
 }
 
 func (f *fixture) Resume()              { f.resumed++ }
 func (f *fixture) Addr() string         { return "" }
 func (f *fixture) IsExempt() bool       { return f.isExempt }
-func (f *fixture) IsWorker() bool       { return f.isWorker }
 func (f *fixture) Load() *config.Values { return &f.values }
 func (f *fixture) Memory() int64        { return 0 }
 
@@ -175,8 +173,11 @@ func TestOrderKnowsWhichCallsHaveRun(t *testing.T) {
 func TestUnknownOutcome(t *testing.T) {
 	for closes, want := range map[bool]string{false: "a" + unknownOutcome + "b", true: "a"} {
 		got := output(t, func(f *fixture) {
-			f.isWorker = closes
-			for _, reply := range []string{"a", unknownOutcome, "b"} {
+			unknown := unknownOutcome
+			if closes {
+				unknown = string(CloseInstead.Bytes)
+			}
+			for _, reply := range []string{"a", unknown, "b"} {
 				f.Queue(text(reply))
 			}
 			if count := f.budget.Unknown.Load(); count != 1 || f.HasEnded() != closes {

@@ -5,17 +5,19 @@
 // # Invariants
 //
 //   - Each ticket is settled exactly once: it is delivered or cancelled.
-//   - A ticket is delivered only after the client's kernel has acknowledged the last byte of its reply.
+//   - A ticket is marked sent before the kernel can get the last byte of its reply.
+//   - A ticket is delivered only after the client's kernel has acknowledged that byte.
 //   - A closed queue has no open tickets.
 //
-// A worker may drop a job if its next command fails, as Celery and Huey do. The ticket of its latest job therefore stays open until it
-// asks for another job, closes its connection, or graceTime has passed.
+// A worker may drop a job if its next command fails, as Celery and Huey do. With REDELIVER yes, the ticket of its latest job therefore
+// stays open until it asks for another job, completes a write, closes its connection, or graceTime has passed.
 //
 // A Poller and its queues belong to one event loop.
 package tickets
 
 import (
 	"errors"
+	"slices"
 	"syscall"
 	"time"
 
@@ -32,15 +34,17 @@ type Registry interface {
 	Issue() keyspace.Ticket
 	Deliver(keyspace.Ticket)
 	Cancel(...keyspace.Ticket)
-	// Withhold is Cancel for a pop whose reply has found no room.
-	Withhold(keyspace.Ticket)
+	// MarkSent records whether the kernel may have the whole reply.
+	MarkSent(t keyspace.Ticket, isSent bool)
 	// Supersede reports that the leader confirms a delivered ticket no later than a newer one.
 	Supersede(keyspace.Ticket)
 }
 
 // Conn is a client's connection. Its methods return offsets in the output.
 type Conn interface {
-	// ExpectAck returns the end of the output so far.
+	// OutputEnd returns the end of the output so far.
+	OutputEnd() uint64
+	// ExpectAck is OutputEnd, and must precede Acknowledged.
 	ExpectAck() uint64
 	// Acknowledged returns the end of the output that the client's kernel has acknowledged.
 	Acknowledged() uint64
@@ -66,7 +70,12 @@ type Ticket struct {
 
 	// Only the client's node uses the other fields.
 	Source Source // set before Answered is called
-	state  state
+	// Redelivers is set before Answered is called, if the database has REDELIVER yes as far as this node knows.
+	Redelivers bool
+	state      state
+	isSent     bool   // it is marked sent
+	isReceived bool   // it has been added to Queue.received
+	minEnd     uint64 // an offset in the output at or before the end of the reply
 	// In awaitsTurn, the reply is in the output once Replies.Finished has reached until. In awaitsAck, until is an offset in
 	// the output at or after the end of the reply.
 	until uint64
@@ -94,7 +103,10 @@ type Queue struct {
 	poller   *Poller
 	conn     Conn
 	replies  Replies
-	open     []*Ticket       // oldest first; at most MaxOpen
+	open     []*Ticket // oldest first; at most MaxOpen
+	unsent   []*Ticket // those in the state awaitsAck whose replies were not fully sent by the last AfterSend
+	received Received
+	inputAt  uint64          // the bytes of input when Received last checked for acknowledgements
 	last     Ticket          // the latest delivered one; zero if there is none
 	job      *Ticket         // the latest one if that is a worker's, and otherwise nil
 	graceEnd uint64          // the value of Poller.graceSteps from which job may be delivered
@@ -126,33 +138,19 @@ func (q *Queue) IssueNext() *Ticket {
 	return t
 }
 
-// Outcome classifies the reply of a pop.
-type Outcome uint8
-
-// The outcomes.
-const (
-	HasElements Outcome = iota
-	HasNone             // it is empty, or an error
-	IsLost              // an error has replaced the elements, for which there was no room
-)
-
-// Answered records that a pop has passed on its reply, which is in the output once the given number of calls have finished. It
-// ignores the tickets of other nodes, and those of a closed queue.
-func (q *Queue) Answered(t *Ticket, calls uint64, o Outcome) {
+// Answered records that a pop has passed on its reply, which is in the output once the given number of calls have finished, and
+// then ends at or after the offset minEnd. It ignores the tickets of other nodes, and those of a closed queue.
+func (q *Queue) Answered(t *Ticket, calls, minEnd uint64, hasElements bool) {
 	if q == nil || t.state == cancelled {
 		return
 	}
 	invariants.Check(t.state == awaitsReply, "a pop is answered twice")
-	switch o {
-	case HasElements:
-		t.state, t.until = awaitsTurn, calls
+	if hasElements {
+		t.state, t.until, t.minEnd = awaitsTurn, calls, minEnd
 		q.graceEnd = q.poller.graceSteps + uint64(graceTime/graceStep) + 1
 		q.locate(t)
-	case HasNone:
+	} else {
 		q.cancel(t)
-	case IsLost:
-		t.state = cancelled
-		q.poller.registry.Withhold(t.Ticket)
 	}
 	if t.state == cancelled && len(q.open) == 1 { // as for each timeout of an idle worker
 		q.drop(1)
@@ -170,10 +168,12 @@ func (q *Queue) cancel(t *Ticket) {
 func (q *Queue) locate(t *Ticket) {
 	switch {
 	case t.state != awaitsTurn:
-	case q.replies.HasEnded(): // the reply may have been dropped
+	case q.replies.HasEnded(): // the reply may have been dropped, or else is about to be sent
+		q.markSent(t, q.replies.Finished() >= t.until && q.conn.OutputEnd() >= t.minEnd)
 		q.cancel(t)
 	case q.replies.Finished() >= t.until:
 		t.state, t.until = awaitsAck, q.conn.ExpectAck()
+		q.unsent = append(q.unsent, t)
 	default:
 		q.anyHeld = true
 	}
@@ -190,6 +190,60 @@ func (q *Queue) locateAll() {
 	q.anyHeld = false
 	for _, t := range q.open {
 		q.locate(t)
+	}
+}
+
+func (q *Queue) markSent(t *Ticket, isSent bool) {
+	if t.isSent != isSent {
+		t.isSent = isSent
+		q.poller.registry.MarkSent(t.Ticket, isSent)
+	}
+}
+
+// BeforeSend implements transport.SendWatcher.
+func (q *Queue) BeforeSend() {
+	q.LocateHeld()
+	for _, t := range q.unsent {
+		q.markSent(t, true)
+	}
+}
+
+// AfterSend implements transport.SendWatcher.
+func (q *Queue) AfterSend(offset uint64) {
+	q.unsent = slices.DeleteFunc(q.unsent, func(t *Ticket) bool { return t.minEnd <= offset })
+	for _, t := range q.unsent {
+		q.markSent(t, false)
+	}
+	if len(q.unsent) == 0 && cap(q.unsent) > 1 {
+		q.unsent = nil
+	}
+}
+
+// Received returns the latest pops with Redelivers whose replies the client has, or nil if q is nil.
+func (q *Queue) Received() *Received {
+	if q == nil {
+		return nil
+	}
+	if len(q.open) == 0 || !q.open[0].Redelivers || q.open[len(q.open)-1].isReceived {
+		return &q.received
+	}
+	if input, _ := q.conn.Traffic(); input != q.inputAt { // the input has carried the acknowledgements
+		q.inputAt = input
+		q.settleUpTo(q.conn.Acknowledged())
+	}
+	return &q.received
+}
+
+// EndGrace delivers the pops with Redelivers whose replies the client has. It must be called before the reply to a successful write
+// is sent.
+func (q *Queue) EndGrace() {
+	if q.job == nil || !q.isInGrace(q.job) {
+		q.Received()
+		return
+	}
+	q.job = nil
+	if q.settle() {
+		q.poller.add(q)
 	}
 }
 
@@ -210,10 +264,20 @@ func (q *Queue) settle() (more bool) {
 	if q.awaitsOnlyGrace() { // which saves a system call
 		return true
 	}
-	acknowledged, settled := q.conn.Acknowledged(), 0
+	q.settleUpTo(q.conn.Acknowledged())
+	return len(q.open) > 0 && q.open[0].state != awaitsReply
+}
+
+func (q *Queue) settleUpTo(acknowledged uint64) {
+	settled := 0
 	for _, t := range q.open {
 		invariants.Check(t.state != awaitsTurn || q.anyHeld, "a held reply is forgotten")
-		if t.state == awaitsAck && t.until <= acknowledged && !q.isInGrace(t) {
+		isAcknowledged := t.state == awaitsAck && t.until <= acknowledged
+		if isAcknowledged && t.Redelivers && !t.isReceived {
+			t.isReceived = true
+			q.received.Add(t.Ticket)
+		}
+		if isAcknowledged && !q.isInGrace(t) {
 			q.deliver(t)
 		} else if t.state != cancelled {
 			break
@@ -221,12 +285,11 @@ func (q *Queue) settle() (more bool) {
 		settled++
 	}
 	q.drop(settled)
-	return len(q.open) > 0 && q.open[0].state != awaitsReply
 }
 
 // isInGrace reports whether a ticket stays open even if its reply is acknowledged.
 func (q *Queue) isInGrace(t *Ticket) bool {
-	return t == q.job && t.state == awaitsAck && q.poller.graceSteps < q.graceEnd
+	return t == q.job && t.Redelivers && t.state == awaitsAck && q.poller.graceSteps < q.graceEnd
 }
 
 func (q *Queue) awaitsOnlyGrace() bool { return len(q.open) == 1 && q.isInGrace(q.open[0]) }
@@ -240,7 +303,7 @@ func (q *Queue) deliver(t *Ticket) {
 }
 
 // Close settles the tickets of a connection that has closed with the given cause, and cancels the unacknowledged ones. It returns how
-// many of those the client may have read nevertheless: a kernel delays its acknowledgements, and sends none with a reset.
+// many of those return although the client may have read them, because it has reset the connection.
 func (q *Queue) Close(cause error) (doubtful int) {
 	if q == nil || len(q.open) == 0 {
 		return 0
@@ -251,7 +314,7 @@ func (q *Queue) Close(cause error) (doubtful int) {
 	wasReset := errors.Is(cause, syscall.ECONNRESET) || errors.Is(cause, syscall.EPIPE)
 	unsettled := make([]keyspace.Ticket, 0, len(q.open))
 	for _, t := range q.open {
-		if wasReset && t.state == awaitsAck && t.until <= written {
+		if wasReset && t.Redelivers && t.state == awaitsAck && t.until <= written {
 			doubtful++
 		}
 		if t.state != cancelled {
@@ -259,7 +322,7 @@ func (q *Queue) Close(cause error) (doubtful int) {
 		}
 		t.state = cancelled
 	}
-	q.open = nil
+	q.open, q.unsent = nil, nil
 	q.poller.registry.Cancel(unsettled...)
 	return doubtful
 }

@@ -17,15 +17,18 @@ type fixture struct {
 	*Queue
 	t                          *testing.T
 	posted                     chan func()
-	fates                      []byte // by ticket: o is open, d delivered, s also superseded, c cancelled, w withheld
+	fates                      []byte // by ticket: o is open, d delivered, s also superseded, c cancelled, w also unsent
 	output, sent, acknowledged uint64
 	finished                   uint64
 	ended                      bool
+	isSent                     map[uint64]bool // by ticket
+	received                   uint64
+	byDefault                  bool // the database lacks REDELIVER yes
 }
 
 func run(t *testing.T, test func(t *testing.T, f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fixture{t: t, posted: make(chan func(), schedules)}
+		f := &fixture{t: t, posted: make(chan func(), schedules), isSent: map[uint64]bool{}}
 		f.Queue = NewPoller(registry{f}, func(poll func()) bool {
 			f.posted <- poll
 			return true
@@ -34,9 +37,10 @@ func run(t *testing.T, test func(t *testing.T, f *fixture)) {
 	})
 }
 
+func (f *fixture) OutputEnd() uint64         { return f.output }
 func (f *fixture) ExpectAck() uint64         { return f.output }
 func (f *fixture) Acknowledged() uint64      { return f.acknowledged }
-func (f *fixture) Traffic() (uint64, uint64) { return 0, f.sent }
+func (f *fixture) Traffic() (uint64, uint64) { return f.received, f.sent }
 func (f *fixture) Finished() uint64          { return f.finished }
 func (f *fixture) HasEnded() bool            { return f.ended }
 
@@ -49,13 +53,17 @@ func (r registry) Issue() keyspace.Ticket {
 
 func (r registry) Deliver(t keyspace.Ticket) { r.record(t, 'd') }
 
-func (r registry) Withhold(t keyspace.Ticket) { r.record(t, 'w') }
+func (r registry) MarkSent(t keyspace.Ticket, isSent bool) { r.isSent[t.Number] = isSent }
 
 func (r registry) Supersede(t keyspace.Ticket) { r.fates[t.Number] = 's' }
 
 func (r registry) Cancel(tickets ...keyspace.Ticket) {
 	for _, t := range tickets {
-		r.record(t, 'c')
+		if r.isSent[t.Number] {
+			r.record(t, 'c')
+		} else {
+			r.record(t, 'w')
+		}
 	}
 }
 
@@ -66,10 +74,23 @@ func (r registry) record(t keyspace.Ticket, fate byte) {
 	r.fates[t.Number] = fate
 }
 
+// answer reports the outcome of a pop whose reply ends no earlier than the output so far.
+func (f *fixture) answer(t *Ticket, calls uint64, hasElements bool) {
+	t.Redelivers = !f.byDefault
+	f.Answered(t, calls, f.output, hasElements)
+}
+
+// send passes the output up to an offset to the kernel.
+func (f *fixture) send(offset uint64) {
+	f.BeforeSend()
+	f.sent = offset
+	f.AfterSend(offset)
+}
+
 // pop answers a pop with an element of ten bytes.
 func (f *fixture) pop() {
 	f.output += 10
-	f.Answered(f.Issue(), f.finished, HasElements)
+	f.answer(f.Issue(), f.finished, true)
 }
 
 // expect lets the loop poll, and checks the fates of all tickets.
@@ -88,14 +109,14 @@ func (f *fixture) expect(want string) {
 func TestAcknowledgementDelivers(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		f.pop()
-		f.Answered(f.Issue(), 0, HasNone)
+		f.answer(f.Issue(), 0, false)
 		f.pop()
 		f.acknowledged = 9
-		f.expect("oco")
+		f.expect("owo")
 		f.acknowledged = 19
-		f.expect("dco")
+		f.expect("dwo")
 		f.acknowledged = 20
-		f.expect("dcd")
+		f.expect("dwd")
 		if f.polled[forAcks] || f.open != nil {
 			t.Errorf("polled = %v with %d open tickets, want neither", f.polled, len(f.open))
 		}
@@ -104,7 +125,7 @@ func TestAcknowledgementDelivers(t *testing.T) {
 
 func TestEmptyPopNeedsNoPoll(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		f.Answered(f.Issue(), 0, HasNone)
+		f.answer(f.Issue(), 0, false)
 		if f.polled[forAcks] || len(f.open) > 0 {
 			t.Errorf("polled = %v with %d open tickets, want neither", f.polled, len(f.open))
 		}
@@ -113,8 +134,8 @@ func TestEmptyPopNeedsNoPoll(t *testing.T) {
 
 func TestHeldReplyIsNotAcknowledged(t *testing.T) {
 	run(t, func(_ *testing.T, f *fixture) {
-		f.Answered(f.Issue(), 1, HasElements)
-		f.Answered(f.Issue(), 2, HasElements)
+		f.answer(f.Issue(), 1, true)
+		f.answer(f.Issue(), 2, true)
 		f.expect("oo")
 		f.finished, f.output = 1, 10
 		f.LocateHeld()
@@ -133,15 +154,16 @@ func TestCloseCancelsUnacknowledgedTickets(t *testing.T) {
 			for range 3 {
 				f.pop()
 			}
-			f.Answered(f.Issue(), 0, HasNone)
+			f.answer(f.Issue(), 0, false)
 			late := f.Issue()
-			f.acknowledged, f.sent = 10, 25
+			f.send(25)
+			f.acknowledged = 10
 			if got := f.Close(cause); got != want {
 				t.Errorf("%v: %d pops are doubtful, want %d", cause, got, want)
 			}
-			f.Answered(late, 0, HasElements)
+			f.answer(late, 0, true)
 			f.acknowledged = 100
-			f.expect("dcccc")
+			f.expect("dcwww")
 		})
 	}
 }
@@ -161,7 +183,7 @@ func TestOpenTicketsAreLimitedAndCounted(t *testing.T) {
 
 func TestNextPopNamesOnlyAnAcknowledgedOne(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		f.Answered(f.Issue(), 0, HasNone) // a real ticket never has the number 0
+		f.answer(f.Issue(), 0, false) // a real ticket never has the number 0
 		pop := func(slot int16, want uint64) {
 			t.Helper()
 			ticket := f.IssueNext()
@@ -170,7 +192,7 @@ func TestNextPopNamesOnlyAnAcknowledgedOne(t *testing.T) {
 			}
 			ticket.Source.Slot = slot
 			f.output += 10
-			f.Answered(ticket, f.finished, HasElements)
+			f.answer(ticket, f.finished, true)
 		}
 		pop(0, 0)
 		f.acknowledged = 9
@@ -181,27 +203,27 @@ func TestNextPopNamesOnlyAnAcknowledgedOne(t *testing.T) {
 		pop(1, 3)
 		f.acknowledged = 40
 		f.Close(io.EOF)
-		f.expect("cdsdd")
+		f.expect("wdsdd")
 	})
 }
 
 func TestLatestJobStaysOpenForAWhile(t *testing.T) {
 	for name, end := range map[string]func(f *fixture){
-		"the next pop": func(f *fixture) { f.Answered(f.IssueNext(), 0, IsLost) },
+		"the next pop": func(f *fixture) { f.answer(f.IssueNext(), 0, false) },
 		"a close": func(f *fixture) {
-			f.Answered(f.Issue(), 0, IsLost)
+			f.answer(f.Issue(), 0, false)
 			f.Close(io.EOF)
 		},
 		"the time": func(f *fixture) {
 			time.Sleep(graceStep)
 			f.expect("d")
-			f.Answered(f.Issue(), 0, IsLost)
+			f.answer(f.Issue(), 0, false)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(_ *testing.T, f *fixture) {
 				f.output, f.acknowledged = 10, 10
-				f.Answered(f.IssueNext(), 0, HasElements)
+				f.answer(f.IssueNext(), 0, true)
 				for range graceTime / graceStep {
 					time.Sleep(graceStep)
 					f.expect("o")
@@ -211,4 +233,63 @@ func TestLatestJobStaysOpenForAWhile(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTicketIsMarkedWhileItsReplyMayBeSent(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		wantMarks := func(when string, first, second bool) {
+			t.Helper()
+			if f.isSent[0] != first || f.isSent[1] != second {
+				t.Errorf("%s, the marks are %v, want %t and %t", when, f.isSent, first, second)
+			}
+		}
+		f.pop()
+		f.answer(f.Issue(), 1, true)
+		wantMarks("in the buffer", false, false)
+		f.BeforeSend()
+		wantMarks("during a send", true, false)
+		f.AfterSend(9)
+		wantMarks("after a partial send", false, false)
+		f.finished, f.output = 1, 20
+		f.BeforeSend()
+		wantMarks("once the held reply is in the output", true, true)
+	})
+}
+
+func TestNoGraceByDefault(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.byDefault, f.output, f.acknowledged = true, 10, 10
+		f.answer(f.IssueNext(), 0, true)
+		f.expect("d")
+		if got := f.Received().Read(new(uint64)); len(got) > 0 {
+			t.Errorf("a write would confirm %v", got)
+		}
+	})
+}
+
+func TestWriteConfirmsOnlyReceivedPops(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		var position uint64
+		write := func(want int) {
+			t.Helper()
+			f.received++
+			if got := f.Received().Read(&position); len(got) != want {
+				t.Errorf("a write confirms %v, want %d tickets", got, want)
+			}
+		}
+		f.output = 10
+		f.answer(f.IssueNext(), 0, true)
+		write(0)
+		f.acknowledged = 10
+		write(1)
+		write(0)
+		f.expect("o") // the write may still fail
+		f.EndGrace()
+		f.expect("d")
+		for range MaxReceived + 1 {
+			f.pop()
+		}
+		f.acknowledged = f.output
+		write(MaxReceived)
+	})
 }

@@ -12,7 +12,8 @@ import (
 )
 
 // The queues benchmark runs a producer and a worker of each job framework while the leader of three nodes fails again and again.
-// One group of applications uses a follower that stays up. The other uses the leader through a load balancer. Nothing is configured.
+// One group of applications uses a follower that stays up. The other uses the leader through a load balancer.
+// Each runs with the default of REDELIVER and with yes, in databases of their own.
 // The two other nodes lead and fail in turn, so that the balancer has always just moved its clients to the next victim.
 
 const (
@@ -63,7 +64,7 @@ func (b *bench) queues() error {
 	if err != nil {
 		return err
 	}
-	c, err := b.startCluster(voters, voters)
+	c, err := b.startCluster(voters, voters, "--databases", "32")
 	if err != nil {
 		return err
 	}
@@ -74,11 +75,13 @@ func (b *bench) queues() error {
 	}
 	defer r.balancer.close()
 
-	var surviving, failing, all []*queueApp
-	for i, f := range frameworks {
-		surviving = append(surviving, &queueApp{framework: f, addr: r.survivor.addr(), db: 1 + 2*i})
-		failing = append(failing, &queueApp{framework: f, addr: r.balancer.addr(), db: 2 + 2*i})
-		all = append(all, surviving[i], failing[i])
+	groups, err := r.newGroups(frameworks)
+	if err != nil {
+		return err
+	}
+	var all []*queueApp
+	for _, g := range groups {
+		all = append(all, g.apps...)
 	}
 	for _, app := range all {
 		defer app.stop()
@@ -95,7 +98,40 @@ func (b *bench) queues() error {
 	if err := errors.Join(b.sleep(queuesCalm), b.drainQueues(all)); err != nil {
 		return err
 	}
-	return errors.Join(r.reportGroup("on a surviving node", surviving, true), r.reportGroup("on the failing node", failing, false))
+	for _, g := range groups {
+		err = errors.Join(err, r.reportGroup(g.name, g.apps, g.exact))
+	}
+	return err
+}
+
+// queueGroup has one application of each framework.
+type queueGroup struct {
+	name  string
+	exact bool // all failures must be hidden from it
+	apps  []*queueApp
+}
+
+// newGroups configures a database for each framework, node and value of REDELIVER.
+func (r *queuesRun) newGroups(frameworks []*framework) (groups []queueGroup, err error) {
+	db := 0
+	for _, redeliver := range []string{"default", "yes"} {
+		for _, survives := range []bool{true, false} {
+			node, addr := "the failing node", r.balancer.addr()
+			if survives {
+				node, addr = "a surviving node", r.survivor.addr()
+			}
+			g := queueGroup{name: fmt.Sprintf("on %s with REDELIVER %s", node, redeliver), exact: survives}
+			for _, f := range frameworks {
+				db++
+				if err := r.survivor.probe(fmt.Sprintf("DB.CONFIG %d REDELIVER %s\r\n", db, redeliver), "+OK"); err != nil {
+					return nil, err
+				}
+				g.apps = append(g.apps, &queueApp{framework: f, addr: addr, db: db})
+			}
+			groups = append(groups, g)
+		}
+	}
+	return groups, nil
 }
 
 // failLeader makes the victim the leader, kills or freezes it, and restarts it.

@@ -200,7 +200,8 @@ func TestKeyspaceHitsMatchRedis(t *testing.T) {
 		LRANGE,l,0,-1 LRANGE,l,5,6 LRANGE,none,0,-1 LINDEX,l,7 LLEN,none SMEMBERS,t SMEMBERS,none SISMEMBER,t,no SISMEMBER,none,a SCARD,t
 		ZRANGE,z,0,-1 ZRANGE,none,0,-1 ZSCORE,z,no ZSCORE,none,a ZCARD,z BITCOUNT,s BITCOUNT,none GETBIT,s,900 GETBIT,none,1
 		GETEX,s GETEX,none GETDEL,none GETSET,s,v GET,h SET,s,v INCR,n HSET,h,f,v SADD,t,a LPUSH,l,a DUMP,none OBJECT,ENCODING,s
-		SINTER,t,none SUNION,t,none LCS,s,none SORT,l,ALPHA SORT,none`)
+		SINTER,t,none SUNION,t,none LCS,s,none SORT,l,ALPHA SORT,none
+		MEMORY,USAGE,s MEMORY,USAGE,none OBJECT,IDLETIME,s OBJECT,IDLETIME,none OBJECT,FREQ,s OBJECT,FREQ,none OBJECT,REFCOUNT,s`)
 	a, b := startRedis(t).dial(), start(t, "io-threads 1").dial()
 	counted := func(c *servertest.Client) (n [2]float64) {
 		return [2]float64{infoNumber(t, c, "stats", "keyspace_hits"), infoNumber(t, c, "stats", "keyspace_misses")}

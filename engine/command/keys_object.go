@@ -12,7 +12,7 @@ var objectCommands = []Command{
 		Group: "server", Since: "4.0.0", Summary: "Reports memory usage.",
 		Sub: []Command{
 			{
-				Name: "USAGE", Arity: -3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: memoryUsage,
+				Name: "USAGE", Arity: -3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: memoryUsage, Traits: InspectsKey,
 				Group: "server", Since: "4.0.0", Summary: "Returns the memory usage of a key and its value in bytes.",
 				Syntax: "key [SAMPLES count]", Complexity: "O(N)",
 			},

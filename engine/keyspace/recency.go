@@ -207,6 +207,7 @@ func (tx *Tx) Recency(db int, key []byte) (idle int64, freq uint8, ok bool) {
 		return tx.detachedRecency(db, key)
 	}
 	l, _, live := tx.find(db, key)
+	tx.lookups.count(l.Hash, live)
 	if !live {
 		return 0, 0, false
 	}

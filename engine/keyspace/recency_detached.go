@@ -49,7 +49,9 @@ func (tx *Tx) touchIfResident(db int, key []byte) (position store.Position, cold
 
 // detachedRecency is Tx.Recency for a detached transaction.
 func (tx *Tx) detachedRecency(db int, key []byte) (idle int64, freq uint8, ok bool) {
-	if !tx.findCopy(db, key).exists {
+	exists := tx.findCopy(db, key).exists
+	tx.lookups.count(tx.ks.hash(key), exists)
+	if !exists {
 		return 0, 0, false
 	}
 	ks := tx.ks

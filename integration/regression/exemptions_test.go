@@ -14,6 +14,8 @@ func isExempt(e paths.Example) bool {
 	switch line := strings.Join(e.Words, " "); {
 	case e.Descriptor.Group == "cache", e.Descriptor.Name == "CL.THROTTLE":
 		return true // their leases and windows end within a round; sequences has longer ones
+	case strings.HasPrefix(line, "MEMORY USAGE"), strings.HasPrefix(line, "OBJECT IDLETIME"), strings.HasPrefix(line, "OBJECT FREQ"):
+		return true // 0.14.0 counts their hits and misses unlike Redis
 	case e.Descriptor.Flags&command.RunsScript != 0:
 		// Chance or the clock decides whether these write.
 		return strings.Contains(line, "math.random") || strings.Contains(line, "TIME") || slices.Contains(e.Words, "maybe")
@@ -38,15 +40,14 @@ var masks = []struct {
 	{"TTL PTTL EXPIRETIME PEXPIRETIME HTTL HPTTL HEXPIRETIME HPEXPIRETIME STTL SPTTL SEXPIRETIME SPEXPIRETIME", maskPositiveIntegers},
 	{"CACHE.FETCH CACHE.LOCK CACHE.LIMIT", maskPositiveIntegers},
 	// Idle times may be 0 or more. Payloads contain the times of TTLs and deliveries.
-	{"XPENDING XINFO|STREAM XINFO|CONSUMERS OBJECT|IDLETIME", maskIntegers},
+	{"XPENDING XINFO|STREAM XINFO|CONSUMERS", maskIntegers},
 	{"DUMP", maskScalars},
 	// Each cluster draws its own random numbers.
-	{"SPOP SRANDMEMBER HRANDFIELD ZRANDMEMBER RANDOMKEY FCALL_RO OBJECT|FREQ", maskScalars},
+	{"SPOP SRANDMEMBER HRANDFIELD ZRANDMEMBER RANDOMKEY FCALL_RO", maskScalars},
 	// Each cluster orders the members of large collections by its own hash seed, which also determines their leaves.
 	{"HKEYS HVALS SMEMBERS SINTER SUNION SDIFF", sortGroups(1)},
 	{"HGETALL", sortGroups(2)},
 	{"HSCAN SSCAN ZSCAN", maskPartialScan},
-	{"MEMORY|USAGE", maskPositiveIntegers},
 	// The counters of a Top-K sketch decay by chance.
 	{"TOPK.ADD TOPK.INCRBY TOPK.LIST TOPK.COUNT TOPK.QUERY", maskAll},
 }

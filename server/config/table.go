@@ -363,7 +363,7 @@ var runTable = []Directive{
 		setting: bindField(number[int64]{0, math.MaxInt64, 1}, func(v *Values) *int64 { return &v.LargeReplyMaxLen })},
 	{Name: "hotkeys-top-k", Flags: Mutable, Default: "0", About: "Number of most accessed keys that HOTKEYS GET lists; 0 disables hot key tracking.",
 		setting: bindField(number[int]{0, 1000, 1}, func(v *Values) *int { return &v.HotkeysTopK })},
-	{Name: "hotkeys-sampling-percentage", Flags: Mutable, Default: "1", About: "Percentage of commands that hot key tracking samples.",
+	{Name: "hotkeys-sampling-percentage", Flags: Mutable, Default: "1", About: "Lowest percentage of commands that hot key tracking samples. It samples more of light traffic.",
 		setting: bindField(number[int]{1, 100, 1}, func(v *Values) *int { return &v.HotkeysSamplingPercentage })},
 	{Name: "hotkeys-window-seconds", Flags: Mutable, Default: "1", About: "Seconds over which accesses are counted before the hot keys are reported.",
 		setting: bindField(number[time.Duration]{1, 300, time.Second}, func(v *Values) *time.Duration { return &v.HotkeysWindow })},

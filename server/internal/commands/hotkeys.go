@@ -187,11 +187,7 @@ func hotkeysGet(c session.Client, _ [][]byte, _ *resp.Writer) {
 		return
 	}
 	session.Gather(c, (*session.Loop).HotKeysWindow, func(parts []hotkeys.Window, w *resp.Writer) {
-		lists := make([][]hotkeys.Count, len(parts))
-		for i, p := range parts {
-			lists[i] = p.Keys
-		}
-		list := hotkeys.Merge(h.Config.Load().HotkeysTopK, lists...)
+		list := hotkeys.Hottest(h.Config.Load().HotkeysTopK, parts)
 		w.Array(len(list))
 		for _, k := range list {
 			w.Map(3)

@@ -3,6 +3,7 @@ package hotkeys
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
@@ -13,6 +14,14 @@ const (
 	capacityFactor = 8    // tracked keys per reported key
 	maxKeys        = 2048 // limit on tracked keys, unless more are to be reported
 	maxKeyBytes    = 1024 // longer keys are ignored
+)
+
+// A window begins by counting every command, and halves its rate after each samplesPerRate samples, down to the configured one.
+// So light traffic is counted exactly, and heavy traffic costs little more than the configured rate.
+const (
+	samplesPerRate = 2000
+	// minKeySamples is the number of samples below which chance dominates a key's count, so that the key is not reported.
+	minKeySamples = 10
 )
 
 // capacityFor returns the number of keys to track in order to report topK keys.
@@ -46,6 +55,7 @@ type Counter struct {
 	sampler     sampler
 	usage       *summary
 	samples     uint64
+	sampleRate  float64 // the current one
 	windowStart time.Time
 	lastWindow  Window
 
@@ -59,7 +69,18 @@ type Counter struct {
 type Window struct {
 	Keys    []Count // accesses per second, multiplied by 1000
 	Samples uint64
+	Noise   uint64        // counts below this are unreliable; 0 if every command was counted
 	Lasted  time.Duration // 0 if there is no completed window
+}
+
+// Hottest adds up the windows of several event loops, and returns up to topK keys whose counts are reliable, in descending order.
+func Hottest(topK int, windows []Window) []Count {
+	var lists [][]Count
+	var noise uint64
+	for _, w := range windows {
+		lists, noise = append(lists, w.Keys), max(noise, w.Noise)
+	}
+	return slices.DeleteFunc(Merge(topK, lists...), func(c Count) bool { return c.Least < noise })
 }
 
 // SessionCost is the total cost of commands with keys since a session began. Slots covers only the selected slots.
@@ -109,7 +130,7 @@ func (c *Counter) sample(modes uint32) uint32 {
 	if r := c.settings.usageConfig.Load(); r != c.usageConfig {
 		c.applyConfig(r)
 	}
-	if c.usageConfig == nil || !c.sampler.next(c.usageConfig.sampleRate) {
+	if c.usageConfig == nil || !c.sampler.next(c.sampleRate) {
 		modes &^= Used
 	}
 	return modes
@@ -129,8 +150,16 @@ func (c *Counter) applyConfig(r *usageConfig) {
 
 func (c *Counter) startWindow() {
 	c.usage, c.samples, c.windowStart = newSummary(capacityFor(c.usageConfig.topK)), 0, c.now()
-	c.sampler.drawSkip(c.usageConfig.sampleRate)
+	c.setSampleRate(1)
 }
+
+func (c *Counter) setSampleRate(rate float64) {
+	c.sampleRate = max(rate, c.usageConfig.sampleRate)
+	c.sampler.drawSkip(c.sampleRate)
+}
+
+// sampleWeight returns the number of accesses that a sample now stands for, multiplied by 1000.
+func (c *Counter) sampleWeight() uint64 { return uint64(1000 / c.sampleRate) }
 
 // Turn starts a new window if the current one has elapsed. A window that has lasted more than twice its length, because
 // the loop stalled, has meaningless rates and is discarded.
@@ -147,10 +176,14 @@ func (c *Counter) Turn() {
 	}
 	c.lastWindow = Window{}
 	if elapsed <= 2*c.usageConfig.window {
-		c.lastWindow = Window{c.usage.counts(), c.samples, elapsed}
+		perSecond := func(n uint64) uint64 { return uint64(float64(n) / elapsed.Seconds()) }
+		c.lastWindow = Window{Keys: c.usage.counts(), Samples: c.samples, Lasted: elapsed}
+		if c.sampleRate < 1 {
+			c.lastWindow.Noise = perSecond(minKeySamples * c.sampleWeight())
+		}
 		for i := range c.lastWindow.Keys {
 			k := &c.lastWindow.Keys[i]
-			k.Least = uint64(1000 * float64(k.Least) / c.usageConfig.sampleRate / elapsed.Seconds())
+			k.Least = perSecond(k.Least)
 		}
 	}
 	c.startWindow()
@@ -173,8 +206,11 @@ func (c *Counter) addUse(db int, args [][]byte, keyIndexes []int) {
 	c.samples++
 	for _, i := range keyIndexes {
 		if len(args[i]) <= maxKeyBytes {
-			c.usage.add(db, args[i], 1)
+			c.usage.add(db, args[i], c.sampleWeight())
 		}
+	}
+	if c.samples%samplesPerRate == 0 {
+		c.setSampleRate(c.sampleRate / 2)
 	}
 }
 

@@ -25,7 +25,7 @@ type Settings struct {
 // usageConfig holds the values of the hotkeys-* directives.
 type usageConfig struct {
 	topK       int
-	sampleRate float64 // fraction of commands that are sampled
+	sampleRate float64 // lowest fraction of commands that are sampled
 	window     time.Duration
 }
 
@@ -50,8 +50,8 @@ type Session struct {
 	finalDuration atomic.Int64       // a time.Duration; 0 while the session is running
 }
 
-// Configure tracks the topK most used keys per window, sampling the fraction sampleRate of all commands. A topK of 0
-// disables this mode.
+// Configure tracks the topK most used keys per window, sampling at least the fraction sampleRate of all commands. A
+// topK of 0 disables this mode.
 func (s *Settings) Configure(topK int, sampleRate float64, window time.Duration) {
 	var r *usageConfig
 	if topK > 0 {

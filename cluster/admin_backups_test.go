@@ -57,6 +57,13 @@ func (f fakeBackups) Remove(_ context.Context, name string) error {
 	return nil
 }
 
+func (f fakeBackups) Cancel(name string) error {
+	if !f.leads() {
+		return raftfsm.ErrNotLeader
+	}
+	return errors.New(name + " has already finished")
+}
+
 func (f fakeBackups) Logs() []status.ArchivedLog { return nil }
 
 // TestBackupAPIWorksThroughAnyNode checks that followers forward backup requests to the meta group's leader, and report its progress
@@ -101,6 +108,9 @@ func testBackupAPIWorksThroughAnyNode(t *testing.T, w *testNetwork) {
 		}
 		if err := c.Call(ctx, http.MethodDelete, admin.BackupPath("never"), nil, nil); err == nil || !strings.Contains(err.Error(), "no such backup") {
 			t.Errorf("deleting an unknown backup: %v", err)
+		}
+		if err := c.Call(ctx, http.MethodPost, "/v1/backups/old/cancel", nil, nil); err == nil || !strings.Contains(err.Error(), "old has already") {
+			t.Errorf("canceling a complete backup: %v", err)
 		}
 	}
 }

@@ -89,6 +89,13 @@ func (a server) registerBackups() {
 			}
 			return nil, nil
 		})
+	register(a, http.MethodPost, "/v1/backups/{backup}/cancel", "cancel-backup", "Cancel a backup, unless it has finished",
+		func(ctx context.Context, in *backupPath) (*struct{}, error) {
+			if _, err := a.runBackupRequest(ctx, control.BackupRequest{Cancel: in.Backup}); err != nil {
+				return nil, apiError(err)
+			}
+			return nil, nil
+		})
 }
 
 // backupStatus returns the current backup status. It asks the meta group's leader if possible, because the local copy

@@ -38,7 +38,23 @@ func (a server) registerReshard() {
 	register(a, http.MethodPost, "/v1/reshard/pause", "pause-reshard", "Pause the reshard", about(func() metadata.Op { return &metadata.PauseReshard{} }))
 	register(a, http.MethodPost, "/v1/reshard/resume", "resume-reshard", "Resume the reshard", about(func() metadata.Op { return &metadata.ResumeReshard{Now: a.Clock().UnixMilli()} }))
 	register(a, http.MethodDelete, "/v1/reshard", "cancel-reshard", "Cancel the reshard; slots that have moved stay where they are",
-		about(func() metadata.Op { return &metadata.CancelReshard{} }))
+		a.cancelReshard)
+}
+
+type cancelReshardInput struct {
+	Begun int64 `query:"begun" doc:"Cancel only the reshard that has begun at this time; ignored until an upgrade is finalized"`
+}
+
+func (a server) cancelReshard(ctx context.Context, in *cancelReshardInput) (*body[Accepted], error) {
+	v, err := a.waitView(ctx)
+	if err != nil {
+		return nil, err
+	}
+	op := &metadata.CancelReshard{}
+	if v.Metadata.Level() >= metadata.ConditionsLevel {
+		op.Begun = in.Begun
+	}
+	return a.apply(ctx, op)
 }
 
 func (a server) startReshard(ctx context.Context, in *body[ReshardRequest]) (*body[plan.ReshardPlan], error) {

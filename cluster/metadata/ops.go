@@ -34,6 +34,9 @@ func (r refusal) Is(target error) bool {
 	return target == ErrRefused || target == r.kind || target == ErrAlreadyRunning && r.kind == ErrOutdatedCopy
 }
 
+// ConditionsLevel is the feature level from which the meta group's leader knows CancelReshard.Begun and ConfigureDatabase.Expected.
+const ConditionsLevel = 15
+
 // Refuse returns a refusal with a formatted reason.
 func Refuse(format string, args ...any) error { return RefuseAs(nil, format, args...) }
 

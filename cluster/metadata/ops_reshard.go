@@ -341,12 +341,17 @@ func (o ResumeReshard) Apply(d Cluster) (Cluster, error) {
 // CancelReshard cancels the reshard. The slots that have moved stay where they are. The record remains until the current piece
 // has ended, and a new shard without slots has been removed. A run of automatic balancing ends with its reshard, and so do
 // the merges of shards.
-type CancelReshard struct{}
+type CancelReshard struct {
+	Begun int64 `json:"begun,omitempty"` // if set, a reshard with another Begun is not canceled; needs ConditionsLevel
+}
 
 // Apply implements Op.
-func (CancelReshard) Apply(d Cluster) (Cluster, error) {
+func (o CancelReshard) Apply(d Cluster) (Cluster, error) {
 	if d.Reshard == nil {
 		return d, ErrNoReshard
+	}
+	if o.Begun != 0 && o.Begun != d.Reshard.Begun {
+		return d, Refuse("that reshard has ended, and another one is in progress: see larder cluster status")
 	}
 	if d.Reshard.Automatic {
 		d = d.EndBalancing()

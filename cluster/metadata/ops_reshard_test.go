@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"errors"
 	"reflect"
 	"testing"
 
@@ -28,4 +29,11 @@ func TestReshardMovesFewestSlots(t *testing.T) {
 			rt.Fatalf("the metadata does not survive its encoding: %v", err)
 		}
 	})
+}
+
+func TestCancelReshardSparesALaterOne(t *testing.T) {
+	d := Cluster{Reshard: &Reshard{Begun: 2}}
+	if _, err := (CancelReshard{Begun: 1}).Apply(d); !errors.Is(err, ErrRefused) {
+		t.Errorf("got %v, want a refusal", err)
+	}
 }

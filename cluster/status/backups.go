@@ -14,6 +14,7 @@ type BackupStatus struct {
 	Queued  string          `json:"queued,omitempty" doc:"Name of the requested backup that starts after the one in progress"`
 	Gaps    *ArchiveGaps    `json:"gaps,omitempty" doc:"Absent until the backup location has been listed"`
 
+	Canceled   string `json:"canceled,omitempty" doc:"Name of the last backup that was canceled on request, until another one starts"`
 	Unfinished string `json:"unfinished,omitempty" doc:"Name of the newest backup that was started or queued, until it or a retry is complete"`
 }
 

@@ -77,6 +77,9 @@ func (c *backupNowCmd) reportOutcome(ctx context.Context, client *admin.Client, 
 		fmt.Printf("backup %s completed\n", name)
 		return nil
 	}
+	if s.Canceled == name {
+		return fmt.Errorf("backup %s was canceled on request", name)
+	}
 	if s.Error == "" {
 		return fmt.Errorf("backup %s was interrupted: another node has taken over the backups, and takes a new one; see larder backup status", name)
 	}

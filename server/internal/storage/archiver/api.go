@@ -76,6 +76,9 @@ func (s *Service) Remove(ctx context.Context, name string) error {
 	return s.scheduler.remove(ctx, name)
 }
 
+// Cancel implements control.Backups.
+func (s *Service) Cancel(name string) error { return s.scheduler.cancel(name) }
+
 // Logs implements control.Backups.
 func (s *Service) Logs() (list []status.ArchivedLog) {
 	for _, l := range s.ArchivedLogs() {

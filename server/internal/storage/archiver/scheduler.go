@@ -101,6 +101,7 @@ type schedulerState struct {
 	postponed   bool                 // the last round has met a migration
 	failures    int                  // consecutive failed rounds
 	err         string               // error of the last round
+	canceled    string               // name of the last backup that was canceled on request, until another one starts
 	lastPrune   time.Time
 	lastWarning time.Time
 	lastPoll    time.Time
@@ -397,6 +398,7 @@ func (b *scheduler) takeBackup(ctx context.Context, v *config.Backup, to backup.
 			b.update(ctx, func(s *schedulerState) {
 				s.progress = &status.BackupProgress{Name: name, Begun: start.UnixMilli(), Shards: shards}
 				previous, s.unfinished, s.queued, s.lastBefore = s.unfinished, name, "", s.lastName
+				s.canceled = ""
 				s.answerRequest(name, nil)
 			})
 			if previous == "" || previous == name {
@@ -456,6 +458,7 @@ func (b *scheduler) status() *status.BackupStatus {
 		return nil
 	}
 	out := &status.BackupStatus{To: redact.Location(s.location), Last: s.lastName, Late: s.isLate(v, now), Error: s.err, Queued: s.queued, Unfinished: s.unfinished}
+	out.Canceled = s.canceled
 	if !s.lastStart.IsZero() {
 		out.LastOK = s.lastStart.UnixMilli()
 	}
@@ -473,11 +476,8 @@ func (b *scheduler) status() *status.BackupStatus {
 // requestBackup requests an immediate backup and returns its name once it has started. A backup that is already in
 // progress may lack recent writes, so the new one is then queued behind it, and its name is returned at once.
 func (b *scheduler) requestBackup(ctx context.Context) (string, error) {
-	switch {
-	case b.config().To == "":
-		return "", control.ErrNoBackups
-	case !b.leads():
-		return "", raftfsm.ErrNotLeader
+	if err := b.checkInCharge(); err != nil {
+		return "", err
 	}
 	now := b.clock()
 	b.mu.Lock()
@@ -531,13 +531,29 @@ func (b *scheduler) wakeUp() {
 
 var errBackupAborted = errors.New("the backup was cancelled by request")
 
-// remove aborts the named backup if it is in progress, and otherwise deletes it.
-func (b *scheduler) remove(ctx context.Context, name string) error {
+// checkInCharge returns an error unless this node takes the cluster's backups.
+func (b *scheduler) checkInCharge() error {
 	switch {
 	case b.config().To == "":
 		return control.ErrNoBackups
 	case !b.leads():
 		return raftfsm.ErrNotLeader
+	}
+	return nil
+}
+
+// cancel aborts the named backup, and fails unless it is queued or in progress.
+func (b *scheduler) cancel(name string) error {
+	if err := b.checkInCharge(); err != nil || b.abort(name) {
+		return err
+	}
+	return metadata.Refuse("backup %.50q has already finished, or is unknown", name)
+}
+
+// remove aborts the named backup if it is in progress, and otherwise deletes it.
+func (b *scheduler) remove(ctx context.Context, name string) error {
+	if err := b.checkInCharge(); err != nil {
+		return err
 	}
 	if b.abort(name) {
 		return nil
@@ -579,7 +595,7 @@ func (b *scheduler) abort(name string) bool {
 	defer b.mu.Unlock()
 	s := &b.mu.schedulerState
 	if s.queued == name && name != "" {
-		s.queued, s.unfinished, s.err = "", "", errBackupAborted.Error()
+		s.queued, s.unfinished, s.canceled = "", "", name
 		if s.progress != nil {
 			s.unfinished = s.progress.Name
 		}
@@ -590,7 +606,8 @@ func (b *scheduler) abort(name string) bool {
 	}
 	s.cancelRound(errBackupAborted)
 	s.unfinished = s.queued
-	s.cancelRound, s.progress, s.err, s.retryAt = nil, nil, errBackupAborted.Error(), now.Add(backupWarnInterval)
+	s.cancelRound, s.progress, s.retryAt = nil, nil, now.Add(backupWarnInterval)
+	s.canceled, s.err = name, ""
 	return true
 }
 

@@ -234,8 +234,8 @@ func TestBackupsOnRequest(t *testing.T) {
 		t.Errorf("%s and %s, %v, %+v", first, again, err, s)
 	}
 	w.must(b.remove(t.Context(), again))
-	w.must(b.remove(t.Context(), first))
-	if s := b.status(); s.Running != nil || !strings.Contains(s.Error, "request") {
+	w.must(b.cancel(first))
+	if s := b.status(); s.Running != nil || s.Error != "" || s.Canceled != first {
 		t.Errorf("ended: %+v", s)
 	}
 	if err := b.remove(t.Context(), first); !errors.Is(err, backup.ErrNoBackup) {
@@ -252,6 +252,9 @@ func TestBackupsOnRequest(t *testing.T) {
 	for b.status().Last != queued {
 		b.wakeUp()
 		time.Sleep(time.Millisecond)
+	}
+	if err := b.cancel(queued); !errors.Is(err, metadata.ErrRefused) || w.count() != 2 {
+		t.Errorf("canceling a complete backup: got %v and %d backups, want a refusal and 2", err, w.count())
 	}
 	w.must(b.remove(t.Context(), second))
 	w.must(b.remove(t.Context(), queued))

@@ -135,7 +135,7 @@ func TestConsoleRunsCommands(t *testing.T) {
 	b.wants(http.StatusUnauthorized, "not logged in", "GET", "/console/api/me", "")
 	b.logIn("default", "")
 	b.wants(http.StatusOK, `"every":10`, "GET", "/console/api/history", "")
-	b.wants(http.StatusOK, `"databases":16,"node":"`+ts.host.Node.Member.ID.Node+`"`, "GET", "/console/api/me", "")
+	b.wants(http.StatusOK, `"databases":16,"db":0,"idleTimeout":1800000,"node":"`+ts.host.Node.Member.ID.Node+`"`, "GET", "/console/api/me", "")
 	b.wants(http.StatusOK, `"clustered":false`, "GET", "/console/api/me", "")
 	for _, x := range [][2]string{
 		{`["SET","k","v \"<script>\""]`, `{"status":"OK"}`},
@@ -165,6 +165,7 @@ func TestConsoleRunsCommands(t *testing.T) {
 		{`["SUBSCRIBE","c"]`, `{"error":"CONSOLE subscribe does not return exactly one reply, and is not available in the console"}`},
 		{`["MONITOR"]`, `{"error":"CONSOLE monitor does not return exactly one reply, and is not available in the console"}`},
 		{`["CLIENT","REPLY","OFF"]`, `{"error":"CONSOLE client|reply does not return exactly one reply, and is not available in the console"}`},
+		{`["WATCH","k"]`, `{"error":"CONSOLE watch needs a lasting connection, and is not available in the console: use redis-cli"}`},
 		{`["AUTH","x"]`, `{"error":"CONSOLE auth is not available in the console: log in or out on the page"}`},
 	} {
 		switch {
@@ -179,6 +180,9 @@ func TestConsoleRunsCommands(t *testing.T) {
 	got := b.run(withChanges, `["MULTI"],["SET","t","1"],["GET","t"],["EXEC"]`)
 	if want := `{"status":"OK"} {"status":"QUEUED"} {"status":"QUEUED"} [{"status":"OK"},"1"]`; strings.Join(got, " ") != want {
 		t.Errorf("a transaction: %s", got)
+	}
+	if got := b.run(withChanges, `["MULTI"],["SET","t","2"],["BLPOP","l","0"],["EXEC"]`); !strings.Contains(got[3], "EXECABORT") {
+		t.Errorf("a transaction with a refused command: %s", got)
 	}
 	b.run(withChanges, `["MULTI"]`)
 	b.must("", `["GET","t"]`, `"1"`) // the open MULTI does not outlive its request
@@ -208,6 +212,7 @@ func TestConsoleIsReadOnlyByDefault(t *testing.T) {
 		`["SET","k","x"]`, `["del","k"]`, `["FLUSHALL"]`, `["EVAL","return redis.call('del', KEYS[1])","1","k"]`, `["GETEX","k","EX","1"]`, `["CONFIG","SET","timeout","7"]`,
 		`["ACL","SETUSER","x"]`, `["ACL","LOG","RESET"]`, `["SLOWLOG","RESET"]`, `["CLIENT","KILL","TYPE","normal"]`, `["SHUTDOWN","NOSAVE"]`, `["MULTI"]`, `["PUBLISH","c","m"]`,
 		`["DEBUG","JMAP"]`, `["FUNCTION","FLUSH"]`, `["SCRIPT","FLUSH"]`, `["SWAPDB","0","1"]`, `["CLUSTER","FAILOVER"]`, `["SORT","k","STORE","x"]`, `["MEMORY","PURGE"]`, `["SAVE"]`, `["HOTKEYS","RESET"]`,
+		`["DB.CONFIG","0","MAXBYTES","1gb"]`, `["SENTINEL","FAILOVER","mymaster"]`,
 	} {
 		b.must("", command, off)
 	}
@@ -215,6 +220,7 @@ func TestConsoleIsReadOnlyByDefault(t *testing.T) {
 		`["GET","k"]`, `["SCAN","0"]`, `["EVAL_RO","return redis.call('get', KEYS[1])","1","k"]`, `["CONFIG","GET","timeout"]`, `["ACL","LIST"]`, `["ACL","LOG"]`, `["SLOWLOG","GET"]`,
 		`["CLIENT","LIST"]`, `["INFO"]`, `["MEMORY","USAGE","k"]`, `["OBJECT","ENCODING","k"]`, `["OBJECT","HELP"]`, `["COMMAND","DOCS"]`, `["LATENCY","HISTOGRAM"]`, `["CACHE.LIST","LOCKS"]`, `["HOTKEYS","GET"]`,
 		`["PING"]`, `["TYPE","k"]`, `["TTL","k"]`, `["PUBSUB","CHANNELS"]`, `["FUNCTION","LIST"]`, `["DBSIZE"]`, `["ACL","WHOAMI"]`, `["ROLE"]`, `["XINFO","HELP"]`,
+		`["DB.CONFIG","0"]`, `["FT.CONFIG","GET","*"]`, `["SENTINEL","MYID"]`,
 	} {
 		if got := b.run("", command); strings.HasPrefix(got[0], `{"error"`) {
 			t.Errorf("%s: %.300s", command, got)
@@ -232,7 +238,7 @@ func TestConsoleLogins(t *testing.T) {
 	c.Must("AUTH secret", "+OK\r\n")
 	c.Must("ACL SETUSER ada on >pw ~app:* +@read", "+OK\r\n")
 	c.Must("SET app:1 v", "+OK\r\n")
-	b.wants(http.StatusUnauthorized, `{"error":"NOAUTH `, "POST", "/console/api/login", `{"user":"default","password":""}`)
+	b.wants(http.StatusUnauthorized, `{"error":"this user needs a password"}`, "POST", "/console/api/login", `{"user":"default","password":""}`)
 	c.Must("ACL LOG", "*0\r\n") // an empty password is not logged as a failed login
 	b.wants(http.StatusUnauthorized, `{"error":"WRONGPASS `, "POST", "/console/api/login", `{"user":"ada","password":"no"}`)
 	if log := c.Do("ACL", "LOG"); !strings.Contains(log, "auth") || !strings.Contains(log, "ada") || !strings.Contains(log, "127.0.0.1") {

@@ -83,6 +83,8 @@ type ConfigureDatabase struct {
 	Redeliver    *bool   `json:"redeliver,omitempty"`
 	NoRedelivery *bool   `json:"no_redelivery,omitempty"` // only together with Redeliver
 	NoBackup     *bool   `json:"no_backup,omitempty"`
+	// Expected, if set, has the MaxBytes and the Policy without which the change is refused. It needs ConditionsLevel.
+	Expected *DatabaseConfig `json:"expected,omitempty"`
 }
 
 // Apply implements Op.
@@ -91,6 +93,9 @@ func (o ConfigureDatabase) Apply(d Cluster) (Cluster, error) {
 		return d, Refuse("a standby cluster follows the limits and policies of its source: change them there")
 	}
 	c := d.databaseSetting(o.DB)
+	if o.Expected != nil && (o.Expected.MaxBytes != c.MaxBytes || o.Expected.Policy != c.Policy) {
+		return d, Refuse("the settings of database %d were changed by another client", o.DB)
+	}
 	if o.MaxBytes != nil {
 		c.MaxBytes = *o.MaxBytes
 	}

@@ -38,6 +38,12 @@ func longBrowserTest(t *testing.T) {
 // open shows a view of a server's console.
 func open(t *testing.T, s *server, view string, width int64) *tab {
 	t.Helper()
+	return openURL(t, "http://127.0.0.1:"+s.admin+"/#"+view, width)
+}
+
+// openURL shows a page of 127.0.0.1. It accepts the self-signed certificates of tests.
+func openURL(t *testing.T, url string, width int64) *tab {
+	t.Helper()
 	path := ""
 	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
 		if found, err := exec.LookPath(name); err == nil {
@@ -53,7 +59,7 @@ func open(t *testing.T, s *server, view string, width int64) *tab {
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.DisableGPU,
 		chromedp.UserDataDir(t.TempDir()), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
-		chromedp.WSURLReadTimeout(waitTimeout))
+		chromedp.Flag("ignore-certificate-errors", strings.HasPrefix(url, "https:")), chromedp.WSURLReadTimeout(waitTimeout))
 	all, end := chromedp.NewExecAllocator(context.WithoutCancel(t.Context()), options...)
 	ctx, closeTab := chromedp.NewContext(all)
 	b := &tab{t, ctx}
@@ -101,7 +107,7 @@ func open(t *testing.T, s *server, view string, width int64) *tab {
 			t.Errorf("browser error: %s", message)
 		}
 	})
-	b.do(chromedp.EmulateViewport(width, 800), chromedp.Navigate("http://127.0.0.1:"+s.admin+"/#"+view))
+	b.do(chromedp.EmulateViewport(width, 800), chromedp.Navigate(url))
 	return b
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -118,4 +119,17 @@ func TestBalanceIsPlannedAndExecuted(t *testing.T) {
 	b.press("Yes, turn on")
 	b.sees("Auto-balance is on.")
 	b.sees("2 shards")
+}
+
+func TestLeaderIsMoved(t *testing.T) {
+	longBrowserTest(t)
+	_, follower := startThree(t)
+	b := open(t, follower, "cluster", 1200)
+	b.press("Changes are off")
+	b.until(`[...document.querySelectorAll("[aria-label=Shards] li")]
+		.filter(e => e.textContent.startsWith("127.0.0.1:` + follower.port + `")).some(e => e.querySelector("button") && (e.querySelector("button").click(), true))`)
+	b.sees("the leader of shard 1?")
+	b.picture("asked")
+	b.press("Yes")
+	eventually(t, "the follower leads", func() bool { return strings.Contains(follower.run("ROLE"), "master") })
 }

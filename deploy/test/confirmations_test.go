@@ -114,7 +114,7 @@ func TestNewUserDoesNotReplaceAnExistingOne(t *testing.T) {
 	b.fill("Name", "ada")
 	b.fill("Password", "secret")
 	b.press("Save")
-	b.sees("The user “ada” already exists.")
+	b.sees("The user already exists")
 	if got := s.do([]string{"ACL", "LIST"}); !strings.Contains(got, "~own:*") {
 		t.Errorf("the users have become %q", got)
 	}

@@ -168,7 +168,7 @@ func TestMemoryByPrefixCountsLargeKeys(t *testing.T) {
 	b.sees("1 collection measured one by one.")
 	shares := ask[map[string]float64](b, `Object.fromEntries([...document.querySelectorAll("[aria-label='Memory by prefix'] tbody tr")]
 		.map(r => [r.cells[3].textContent.split(":")[0], parseFloat(r.cells[1].textContent)]))`)
-	for name, want := range map[string]float64{"queue": 25, "page": 25, "Unattributed": 50} {
+	for name, want := range map[string]float64{"queue": 50, "page": 50, "Unattributed": 0} {
 		if got := shares[name]; got < want-8 || got > want+8 {
 			t.Errorf("%s has %v %%, want about %v: %v", name, got, want, shares)
 		}

@@ -149,7 +149,7 @@ func (r *Results) readPage() (hits []Hit, err error) {
 			if i >= prefetched {
 				prefetched = i + r.prefetch(entries[i:])
 			}
-			err = r.read(e.record.Key, true, func(d *source.Document) (err error) {
+			err = r.read(e.record.Key, !r.NoTouch, func(d *source.Document) (err error) {
 				found, err = r.fillFromDocument(&hit, c.id, &e.record, d)
 				return err
 			})

@@ -59,6 +59,8 @@ type Query struct {
 	Distances bool
 	// Oversized lets the query * list the documents that are too large to be indexed, instead of failing.
 	Oversized bool
+	// NoTouch leaves the recency of the documents that are returned unchanged.
+	NoTouch bool
 }
 
 // Similarity is the VSIM clause of FT.HYBRID.

@@ -15,6 +15,8 @@ type DatabaseSettings struct {
 	// REDELIVER sets both: yes makes the first true, no the second, and default neither.
 	Redeliver, NoRedelivery *bool
 	NoBackup                *bool
+	// Expected, if set, has the MaxBytes and the Policy without which the change is refused.
+	Expected *Database
 }
 
 // Database is one db-config directive.

@@ -3,6 +3,7 @@ package session
 import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/internal/access/accounts"
+	"github.com/larder-db/larder/server/internal/access/acl"
 	"github.com/larder-db/larder/server/internal/forwarding/origin"
 )
 
@@ -27,12 +28,18 @@ func (s *session) afterLogin() {
 		return
 	}
 	s.placedUser = user.Name
-	db, ok := user.Rights.SoleDatabase()
-	if !ok || db >= s.host.Config.Load().Databases || s.host.Node.Clustered {
-		db = 0
-	}
+	db := s.host.FirstDatabase(user)
 	s.needsNewProof = s.needsNewProof || db != s.db // it may be in another shard; see noteSelect
 	s.db = db
+}
+
+// FirstDatabase returns the database in which a user's clients start.
+func (h *Host) FirstDatabase(u *acl.User) int {
+	db, ok := u.Rights.SoleDatabase()
+	if !ok || db >= h.Config.Load().Databases || h.Node.Clustered {
+		return 0
+	}
+	return db
 }
 
 // selectedAfter returns the selected database after a queued command, given the one before it.

@@ -14,6 +14,7 @@ type Traits struct {
 	ImportSource          bool // CLIENT IMPORT-SOURCE; see isImporter
 	ClaimsDatabases       bool // its argument was DATABASES
 	Debugs                bool // SCRIPT DEBUG is on, so the next script is refused
+	Console               bool // the client is the web console, of this node or another; see ConsoleClient
 
 	File FileWishes // REPLCONF options for SYNC
 

@@ -28,6 +28,7 @@
 //	host, loop*, session*   the state of the process, of an event loop and of a client
 //	client*                 the API for handlers of server commands; per-client settings; internal/clientinfo has the line of
 //	                        CLIENT LIST and the traits of libraries, and internal/fieldsets the state of HIMPORT
+//	console                 the connections of the web console, and its edits
 //	command_*               the command table; parsing; commands on several shards
 //	route*                  acting on the decisions of package route; internal/stalemap helps cluster clients with an outdated map
 //	batch*                  the commands of one event loop iteration as one log entry

@@ -177,7 +177,9 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 			c.status = failed
 		}
 	}
-	l.metrics.CountLookups(c.db, o.hits, o.misses)
+	if !s.client.Console {
+		l.metrics.CountLookups(c.db, o.hits, o.misses)
+	}
 	if o.notes != nil {
 		if c.tally == stats.TalliedElsewhere && o.notes.failed {
 			o.notes.errorCode = ""
@@ -217,7 +219,7 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 	if limits.Config.SlotStats != 0 {
 		l.countSlot(e, o, replyBytes)
 	}
-	if e.Own == nil {
+	if e.Own == nil && !s.client.Console {
 		if counts := l.hotKeys.Wants(); counts != 0 {
 			l.countKeys(counts, c.db, e, o.arguments(), o.took, replyBytes)
 		}

@@ -115,7 +115,7 @@ func (h streamHost) MayRelay(call *dispatch.Call) bool {
 func (s *session) introduce(st caller, shard uint32) [][]byte {
 	x := origin.Introduction{
 		Addr: s.clientAddr(), Name: s.client.Name, DB: st.db, RESP3: st.resp3, NoTouch: st.noTouch, Limits: s.host.Table.ScriptLimits(st.user),
-		Importer: st.importer, Worker: st.worker, Shard: shard,
+		Importer: st.importer, Worker: st.worker, Console: s.client.Console, Shard: shard,
 	}
 	if st.user.Name != acl.DefaultName {
 		x.User = st.user.Name

@@ -19,10 +19,10 @@ import (
 
 // Package origin has the state of a forwarded client. This file connects it to the session that runs the client's commands.
 
-// Introduce returns the OriginCommand for a connection on which another node runs commands for u, who has authenticated
-// on this node. Those commands must have passed Forbids and been translated by Table.Original.
-func (t *Table) Introduce(u *acl.User, addr, name string, db int) [][]byte {
-	x := origin.Introduction{Addr: addr, Name: name, DB: db, RESP3: true, Limits: t.ScriptLimits(u)}
+// IntroduceConsole returns the OriginCommand for a connection on which another node runs commands for u, who has logged in
+// to this node's console. Those commands must have passed Forbids and been translated by Table.Original.
+func (t *Table) IntroduceConsole(u *acl.User, addr, name string) [][]byte {
+	x := origin.Introduction{Addr: addr, Name: name, RESP3: true, NoTouch: true, Console: true, Limits: t.ScriptLimits(u)}
 	if u.Name != acl.DefaultName {
 		x.User = u.Name
 	}
@@ -96,6 +96,7 @@ func (s *session) acceptIntroduction(args [][]byte, w *resp.Writer) {
 		s.client.connectedAt = s.loop.transport.Now().Add(-x.Age)
 	}
 	s.client.Name, s.client.NoTouch, s.client.ImportSource = x.Name, x.NoTouch, x.Importer
+	s.client.Console = x.Console
 	s.db, s.resp3, s.soleRouting = x.DB, x.RESP3, nil
 	w.Simple(reply.OK)
 }

@@ -200,7 +200,7 @@ const mastersChanged = "CLUSTERDOWN slots of this node have moved to a new maste
 // mustReloadMasters reports whether a command for all shards of this node gets mastersChanged. It does so until the client
 // reads the slot map on this connection. A client may read it on another, so the second refusal also closes the connection.
 func (s *session) mustReloadMasters(c route.Call) bool {
-	if c.Scope == route.Shards || s.client.Name == ConsoleName { // a change of functions cannot be repeated; the console lists the nodes first
+	if c.Scope == route.Shards || s.client.Console { // a change of functions cannot be repeated; the console lists the nodes first
 		return false
 	}
 	if c.Scope == route.Cursor {

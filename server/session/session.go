@@ -79,6 +79,10 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	s.commands = l.finders.of(h.Table, s.port, !s.duties.Translates)
 	s.listener.Init(l.subscribers, subscriber{s}, s.port == SentinelPort)
 	login, _ := c.User.(*accounts.Login)
+	if console, ok := c.User.(*ConsoleClient); ok {
+		login = console.Login
+		s.adoptConsole(console)
+	}
 	if login == nil && s.port == SentinelPort && h.Embedded.HasOpenSentinel() {
 		login = h.OwnLogin()
 	}

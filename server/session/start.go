@@ -35,6 +35,9 @@ func (s *session) start(r *request) step {
 	if e := r.entry; e != nil && e.rewritable && s.duties.Translates && e.Descriptor.ArityOK(len(r.args)) {
 		s.rewrite(r)
 	}
+	if s.client.Console {
+		s.substituteEdit(r)
+	}
 	r.readOnly = s.multi != nil && r.isExec() && s.multi.Flags&command.Write == 0
 	if s.origin != nil {
 		r.takeHeaders(s.origin, s.multi, s.watches.local != nil)

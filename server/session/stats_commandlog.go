@@ -12,19 +12,14 @@ import (
 
 // This file fills the logs of COMMANDLOG. They omit server commands that use Gather or Client.Work, such as CLIENT LIST and CONFIG SET.
 
-// ConsoleName is the client name of the console's connections. It also reaches the leader with forwarded commands.
-const ConsoleName = "console"
-
 // consoleScans are the commands with which the console browses keys and polls the nodes. They would push the applications' commands out of the slow log.
 var consoleScans = map[string]bool{
 	"scan": true, "hscan": true, "sscan": true, "randomkey": true, "dbsize": true, "memory|usage": true,
 	"info": true, "latency|doctor": true, "slowlog|get": true, "client|list": true, "acl|list": true, "acl|log": true,
 }
 
-// isConsoleScan reports whether a command of the client with a name is one of consoleScans.
-func isConsoleScan(client string, e *Entry) bool {
-	return client == ConsoleName && consoleScans[e.Name]
-}
+// isConsoleScan reports whether the client is the console, and the command one of consoleScans.
+func (s *session) isConsoleScan(e *Entry) bool { return s.client.Console && consoleScans[e.Name] }
 
 // logLimits updates and returns the thresholds of the logs. It is called before a session runs commands, and after each command.
 func (l *Loop) logLimits() *stats.LogLimits {
@@ -53,7 +48,7 @@ func (s *session) logOutlier(c *call, o *outcome, late *waits.Response, replyByt
 	if late != nil {
 		waited = s.diagnose(late, c, o, limits.Waits)
 	}
-	if isConsoleScan(s.client.Name, c.entry) {
+	if s.isConsoleScan(c.entry) {
 		return
 	}
 	// The slow log gets the commands of a transaction in place of EXEC, on the node that runs them.

@@ -41,7 +41,7 @@ func (s *session) diagnose(r *waits.Response, c *call, o *outcome, limits waits.
 	if o.batch == nil && o.took >= waits.MinLongCommand && o.took <= now-r.Arrived {
 		recorder.NoteCommand(waits.LongCommand{Command: summarize(), Took: o.took, Ended: now})
 	}
-	if !r.NeedsReport(now, limits) || isConsoleScan(s.client.Name, c.entry) {
+	if !r.NeedsReport(now, limits) || s.isConsoleScan(c.entry) {
 		return slowWait{}
 	}
 	s.timing.ChargeWaiting(r, now)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -300,7 +301,11 @@ func aclSetUser(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	}
 	h := c.Host()
+	seen, isEdit := c.Seen()
 	c.ChangeUsers([]string{name}, func(existing []*acl.User) ([]*acl.User, error) {
+		if isEdit && !isAsSeen(existing, seen) {
+			return nil, userConflict(existing, seen)
+		}
 		rules := h.Rules()
 		if len(existing) == 0 {
 			if count := h.Accounts.Len(); count >= acl.MaxUsers {
@@ -312,8 +317,30 @@ func aclSetUser(c session.Client, args [][]byte, w *resp.Writer) {
 		if err != nil {
 			return nil, err
 		}
+		if isEdit && len(u.Passwords()) > 0 && slices.Equal(u.Passwords(), existing[0].Passwords()) {
+			u = u.WithPasswordsOf(existing[0]) // the editor sends "reset", which would forget a rotation
+		}
 		return []*acl.User{u}, nil
 	}, func(w *resp.Writer) { w.Simple(reply.OK) })
+}
+
+// isAsSeen reports whether a user has the line that the console has shown. existing has the user, unless it does not exist.
+func isAsSeen(existing []*acl.User, seen string) bool {
+	if len(existing) == 0 {
+		return seen == ""
+	}
+	return len(existing) == 1 && existing[0].Line() == seen
+}
+
+// userConflict returns the error for an edit whose user is not as seen.
+func userConflict(existing []*acl.User, seen string) error {
+	switch {
+	case len(existing) == 0:
+		return errors.New("the user no longer exists")
+	case seen == "":
+		return errors.New("the user already exists: choose another name, or edit that user")
+	}
+	return errors.New("the user was changed by another client")
 }
 
 func aclDelUser(c session.Client, args [][]byte, w *resp.Writer) {
@@ -326,7 +353,11 @@ func aclDelUser(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	}
 	deleted := 0
+	seen, isEdit := c.Seen()
 	c.ChangeUsers(names, func(existing []*acl.User) ([]*acl.User, error) {
+		if isEdit && !isAsSeen(existing, seen) {
+			return nil, userConflict(existing, seen)
+		}
 		deleted = len(existing)
 		return nil, nil
 	}, func(w *resp.Writer) { w.Int(int64(deleted)) })

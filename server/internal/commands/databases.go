@@ -3,7 +3,9 @@ package commands
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
@@ -17,8 +19,9 @@ import (
 )
 
 var databaseDescriptors = []session.Descriptor{
-	{Name: "DB.CONFIG", Arity: -2, Flags: adminFlags | command.NoMulti, Group: "server", Since: "0.5.0",
-		Summary: "Returns or changes the size limit, the eviction policy, the redelivery and the backups of a database.", Run: dbConfig},
+	{Name: "DB.CONFIG", Arity: -2, Flags: adminFlags | command.NoMulti | command.Tells, Group: "server", Since: "0.5.0",
+		Summary: "Returns or changes the size limit, the eviction policy, the redelivery and the backups of a database.", Run: dbConfig,
+		Changes: func(args [][]byte) bool { return len(args) > 2 }},
 }
 
 // dbConfig implements DB.CONFIG index [MAXBYTES size] [POLICY name] [REDELIVER yes|no|default] [BACKUP yes|no].
@@ -41,6 +44,9 @@ func dbConfig(c session.Client, args [][]byte, w *resp.Writer) {
 		options = append(options, string(a))
 	}
 	settings, err := config.ParseDatabaseSettings(options)
+	if seen, isEdit := c.Seen(); isEdit && err == nil {
+		settings.Expected, err = parseSeenSettings(seen)
+	}
 	if err != nil {
 		w.Error("ERR " + err.Error())
 		return
@@ -50,6 +56,15 @@ func dbConfig(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	}
 	c.Work(func() { err = h.Node.ConfigureDatabase(context.Background(), int(index), settings) }, func(w *resp.Writer) { replyConfigured(w, err) })
+}
+
+// parseSeenSettings parses the limit and the policy that the console has shown.
+func parseSeenSettings(seen string) (*config.Database, error) {
+	s, err := config.ParseDatabaseSettings(strings.Fields(seen))
+	if err != nil || s.MaxBytes == nil || s.Policy == nil {
+		return nil, errors.New("an edit must name the MAXBYTES and the POLICY that the user has seen")
+	}
+	return &config.Database{MaxBytes: *s.MaxBytes, Policy: *s.Policy}, nil
 }
 
 // configureWithBackup implements a DB.CONFIG that has the option BACKUP, and so waits for a move of the database.

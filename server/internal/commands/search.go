@@ -140,6 +140,7 @@ func (p *Process) searchDescriptor(h coordinator.Handler, c command.Command) ses
 	}
 	return session.Descriptor{Command: c, AccessesData: accessesData, Run: func(c session.Client, args [][]byte, _ *resp.Writer) {
 		caller := coordinator.Caller{User: c.UserName(), Limits: c.Limits(), DB: c.DB(), Importer: c.IsImporter(), Arrived: time.Now(), Gone: c.Gone()}
+		caller.NoTouch, caller.Console = c.Traits().NoTouch, c.Traits().Console
 		start(c, args, func(args [][]byte, w *resp.Writer) { p.coordinator.Run(h, caller, args, w) })
 	}}
 }

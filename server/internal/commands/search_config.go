@@ -41,7 +41,7 @@ func searchConfigDescriptor() session.Descriptor {
 	return session.Descriptor{
 		Name: "FT.CONFIG", Arity: -2, Group: "search", Since: "8.0.0", Summary: "Reads and sets the options of search. Superseded by CONFIG.",
 		Sub: []session.Descriptor{
-			desc("GET", 3, adminConnectionFlags, "Returns one option of search, or all for *.", "option", searchConfigGet),
+			desc("GET", 3, adminConnectionFlags|command.Tells, "Returns one option of search, or all for *.", "option", searchConfigGet),
 			desc("HELP", -2, command.Loading|command.Stale, "Lists the subcommands.", "", searchConfigHelp),
 			desc("SET", 4, adminConnectionFlags, "Sets an option of search.", "option value", searchConfigSet),
 		},

@@ -55,6 +55,9 @@ func sentinelDescriptor(name string, arity int, since, summary string, run func(
 		run(c, args, w)
 	})
 	desc.Group = "sentinel"
+	if name != "FAILOVER" { // the others only report, or do nothing
+		desc.Flags |= command.Tells
+	}
 	return desc
 }
 

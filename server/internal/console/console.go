@@ -3,6 +3,7 @@
 //	console.go   request authentication and timeouts
 //	logins.go    logins, and throttling of password guesses
 //	run.go       running commands as an ordinary client
+//	edit.go      changes that compare the state that the user has seen
 //	line.go      in-process client connections
 //	reply.go     conversion of replies to JSON
 //	elsewhere.go forwarding of commands to other nodes
@@ -54,6 +55,9 @@ const (
 // keyHeader is the header that every call must have. Its value is the login's key, or anything before a login.
 const keyHeader = "Larder-Console"
 
+// idleHeader has the milliseconds since the user's last input. Without it, a call counts as input.
+const idleHeader = "Larder-Idle"
+
 // Console serves /console/, and authenticates calls to the admin API. It is safe for concurrent use.
 type Console struct {
 	Options
@@ -80,7 +84,8 @@ func New(o Options) *Console {
 	c.api.HandleFunc("POST /console/api/login", c.logIn)
 	c.api.HandleFunc("POST /console/api/logout", c.logOut)
 	c.api.HandleFunc("GET /console/api/me", c.requireLogin(c.serveMe))
-	c.api.HandleFunc("POST /console/api/run", c.requireLogin(c.run))
+	c.api.HandleFunc("POST /console/api/run", c.requireLogin(c.limitRuns(c.run)))
+	c.api.HandleFunc("POST /console/api/edit", c.requireLogin(c.limitRuns(c.edit)))
 	c.api.HandleFunc("GET /console/api/history", c.requireLogin(c.serveHistory))
 	c.api.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { refuse(w, http.StatusNotFound, "no such endpoint") })
 	c.running.Go(c.sampleLoop)
@@ -139,7 +144,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.Page.ServeHTTP(w, r)
 		return
 	}
-	if why := checkOrigin(r); why != "" {
+	if why := c.checkOrigin(r); why != "" {
 		refuse(w, http.StatusForbidden, why)
 		return
 	}
@@ -158,20 +163,27 @@ func (c *Console) checkHost(r *http.Request) string {
 }
 
 // checkOrigin returns the reason why a call cannot come from the console's own page, or "".
-func checkOrigin(r *http.Request) string {
+func (c *Console) checkOrigin(r *http.Request) string {
 	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
 	_, host, _ := strings.Cut(origin, "://")
+	// A proxy, which needs an admin-token, may replace the Host header. The browser's own comparison then decides.
+	browserVouches := c.Token != "" && site == "same-origin"
 	switch {
 	case r.Header.Get(keyHeader) == "":
 		return "this endpoint is only for the console's page: the header " + keyHeader + " is missing"
-	case origin != "" && !strings.EqualFold(host, r.Host), site != "" && site != "same-origin":
+	case site != "" && site != "same-origin":
 		return "cross-origin requests are not allowed"
+	case origin != "" && !strings.EqualFold(host, r.Host) && !browserVouches:
+		return "cross-origin requests are not allowed: a proxy must keep the Host header, or use HTTPS with an admin-token"
 	}
 	return ""
 }
 
+// loginHandler handles an authenticated request.
+type loginHandler func(w http.ResponseWriter, r *http.Request, who *login)
+
 // requireLogin returns a handler that calls do for authenticated requests and rejects the others.
-func (c *Console) requireLogin(do func(w http.ResponseWriter, r *http.Request, who *login)) http.HandlerFunc {
+func (c *Console) requireLogin(do loginHandler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		who := c.logins.find(r, c.cookie(r))
 		if why := c.checkOpenAdmin(); why != "" && !who.hasToken() {
@@ -203,8 +215,10 @@ func (c *Console) serveMe(w http.ResponseWriter, _ *http.Request, who *login) {
 	}
 	writeJSON(w, map[string]any{
 		"user": u.Name, "release": node.Version, "node": h.Node.Member.ID.Node, "shards": shards, "databases": databases,
-		"address":   h.Node.Member.At.Client,
-		"clustered": h.Node.Clustered, // if false, any node serves all keys
+		"address":     h.Node.Member.At.Client,
+		"clustered":   h.Node.Clustered, // if false, any node serves all keys
+		"db":          h.FirstDatabase(u),
+		"idleTimeout": loginIdleTimeout.Milliseconds(),
 	})
 }
 

@@ -88,7 +88,7 @@ func (b *batch) forward(ctx context.Context, node string, list []*call) {
 		away[i] = &call{args: b.console.Host.Table.Original(x.args)}
 	}
 	err = l.withContext(ctx, func() error {
-		if _, _, err := l.call(b.console.Host.Table.Introduce(u, b.who.from.String(), clientName, 0)); err != nil {
+		if _, _, err := l.call(b.console.Host.Table.IntroduceConsole(u, b.who.from.String(), clientName)); err != nil {
 			return err
 		}
 		return b.pipeline(l, away)

@@ -32,14 +32,19 @@ func (v browserConn) LocalAddr() net.Addr { return v.to }
 // NetConn returns the underlying connection, for the transport.
 func (v browserConn) NetConn() net.Conn { return v.Conn }
 
-// dial opens an in-process client connection for a login.
-func (c *Console) dial(who *login) (*line, error) {
+// dial opens an in-process client connection for a login. Like any client's, it starts in its user's first database, without
+// SELECT, which may be denied.
+func (c *Console) dial(who *login, edit *session.Edit) (*line, error) {
 	here, there, err := c.Host.Net.Pair()
 	if err != nil {
 		return nil, err
 	}
-	c.Host.Net.Admit(browserConn{there, who.from, who.to}, who.in)
-	return newLine(here), nil
+	l := newLine(here)
+	if u := who.in.User(); u != nil {
+		l.db = c.Host.FirstDatabase(u)
+	}
+	c.Host.Net.Admit(browserConn{there, who.from, who.to}, &session.ConsoleClient{Login: who.in, DB: l.db, Edit: edit})
+	return l, nil
 }
 
 func newLine(conn net.Conn) *line { return &line{conn: conn, in: bufio.NewReaderSize(conn, 16<<10)} }
@@ -61,16 +66,20 @@ func (l *line) withContext(ctx context.Context, do func() error) error {
 }
 
 // clientName is the connection's name in CLIENT LIST.
-const clientName = session.ConsoleName
+const clientName = "console"
 
-// hello switches to RESP3. how holds further arguments of HELLO, such as AUTH. An error reply is returned as an error.
-func (l *line) hello(how ...string) error {
-	words := append(append([]string{"HELLO", "3"}, how...), "SETNAME", clientName)
+func toArgs(words ...string) [][]byte {
 	args := make([][]byte, len(words))
 	for i, word := range words {
 		args[i] = []byte(word)
 	}
-	_, fault, err := l.call(args)
+	return args
+}
+
+// hello switches to RESP3. how holds further arguments of HELLO, such as AUTH. An error reply is returned as an error.
+func (l *line) hello(how ...string) error {
+	words := append(append([]string{"HELLO", "3"}, how...), "SETNAME", clientName)
+	_, fault, err := l.call(toArgs(words...))
 	if err == nil && fault != "" {
 		err = errors.New(fault)
 	}
@@ -121,23 +130,26 @@ func (l *line) pipeline(commands [][][]byte, each func(i int) error) error {
 // it. denied is the error reply if SELECT fails.
 func (c *Console) acquireLine(ctx context.Context, who *login, db int) (l *line, denied string, err error) {
 	l = who.take()
-	if l != nil && (l.db != db && db == 0 || l.withContext(ctx, func() error { return l.hello() }) != nil) {
-		l.close() // a new line starts in database 0, without SELECT, which may be denied; or the server closed this one
-		l = nil
+	if l != nil && l.db == db && l.withContext(ctx, func() error { return l.hello() }) == nil {
+		return l, "", nil
 	}
-	if l == nil {
-		if l, err = c.dial(who); err != nil {
-			return nil, "", err
+	l.close() // it is in another database, or the server has closed it
+	return c.openLine(ctx, who, db, nil)
+}
+
+// openLine is acquireLine for a new connection. edit may be nil.
+func (c *Console) openLine(ctx context.Context, who *login, db int, edit *session.Edit) (l *line, denied string, err error) {
+	if l, err = c.dial(who, edit); err != nil {
+		return nil, "", err
+	}
+	err = l.withContext(ctx, func() error {
+		err := l.hello()
+		if err == nil && l.db != db {
+			_, denied, err = l.call(toArgs("SELECT", strconv.Itoa(db)))
+			l.db = db
 		}
-		err = l.withContext(ctx, func() error { return l.hello() })
-	}
-	if err == nil && l.db != db {
-		err = l.withContext(ctx, func() (err error) {
-			_, denied, err = l.call([][]byte{[]byte("SELECT"), strconv.AppendInt(nil, int64(db), 10)})
-			return err
-		})
-		l.db = db
-	}
+		return err
+	})
 	if err != nil || denied != "" {
 		l.close()
 		return nil, denied, err

@@ -9,6 +9,8 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/larder-db/larder/cluster/admin"
@@ -56,7 +58,7 @@ type login struct {
 
 	mu struct {
 		lock.Leaf
-		used  time.Time
+		used  time.Time // of the user's last input
 		ended bool
 		idle  *line // a connection for the next request, or nil
 	}
@@ -81,20 +83,32 @@ func (c *Console) cookie(r *http.Request) string {
 	return name
 }
 
-// find returns the valid login of a request and marks it as used, or returns nil.
+// find returns the valid login of a request and records its user's last input, or returns nil.
 func (l *logins) find(r *http.Request, cookie string) *login {
 	key, who := l.lookup(r, cookie)
 	if who == nil {
 		return nil
 	}
-	if who.in.User() == nil {
+	if who.in.User() == nil || !who.renew(r, time.Now()) {
 		l.end(key)
 		return nil
 	}
-	who.mu.Lock()
-	who.mu.used = time.Now()
-	who.mu.Unlock()
 	return who
+}
+
+// renew reports whether the login has not expired, and if so records the time of the last input that a request reports.
+func (who *login) renew(r *http.Request, now time.Time) bool {
+	idleMillis, _ := strconv.ParseUint(r.Header.Get(idleHeader), 10, 32) // 0 if it is missing, and the maximum if it is too large
+	lastInput := now.Add(-time.Duration(idleMillis) * time.Millisecond)
+	who.mu.Lock()
+	defer who.mu.Unlock()
+	if now.Sub(who.mu.used) > loginIdleTimeout {
+		return false
+	}
+	if lastInput.After(who.mu.used) {
+		who.mu.used = lastInput
+	}
+	return true
 }
 
 // lookup returns the login whose secrets a request presents, or nil.
@@ -233,7 +247,8 @@ func (c *Console) logOut(w http.ResponseWriter, r *http.Request) {
 }
 
 var (
-	errDistant = errors.New("DENIED this user has no password, so it can use the console only from the server's machine, at a loopback address")
+	errNoPassword = errors.New("this user needs a password")
+	errDistant    = errors.New("DENIED this user has no password, so it can use the console only from the server's machine, at a loopback address")
 	// A local proxy is indistinguishable from a local user, so no request counts as local once remote access is
 	// allowed.
 	errGuarded = errors.New("DENIED this user has no password: log in as a user with a password, or with the admin-token as the password")
@@ -253,7 +268,7 @@ func (c *Console) authenticate(r *http.Request, user, password string) (*login, 
 			return nil, errors.New("too many concurrent login attempts")
 		}
 	}
-	l, err := c.dial(who)
+	l, err := c.dial(who, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -263,8 +278,11 @@ func (c *Console) authenticate(r *http.Request, user, password string) (*login, 
 		}
 		return l.hello()
 	})
-	if u := who.in.User(); err == nil && u != nil && u.AnyPassword() {
+	switch u := who.in.User(); {
+	case err == nil && u != nil && u.AnyPassword():
 		err = c.checkWithoutPassword(r)
+	case err != nil && strings.HasPrefix(err.Error(), "NOAUTH"):
+		err = errNoPassword
 	}
 	if err != nil {
 		l.close()

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -67,7 +68,7 @@ type runRequest struct {
 }
 
 // commands enforces maxCommands and maxArgs while it is decoded.
-type commands [][]argument
+type commands []arguments
 
 var (
 	errManyCommands  = errors.New("a request is limited to " + strconv.Itoa(maxCommands) + " commands")
@@ -85,26 +86,42 @@ func (c *commands) UnmarshalJSON(text []byte) error {
 		if len(*c) == maxCommands {
 			return errManyCommands
 		}
-		if err := expectArray(in); err != nil {
+		args, err := decodeArguments(in, maxArgs-n)
+		if err != nil {
 			return err
 		}
-		var args []argument
-		for ; in.More(); n++ {
-			if n == maxArgs {
-				return errManyArguments
-			}
-			var a argument
-			if err := in.Decode(&a); err != nil {
-				return err
-			}
-			args = append(args, a)
-		}
-		if _, err := in.Token(); err != nil { // the end of the command
-			return err
-		}
+		n += len(args)
 		*c = append(*c, args)
 	}
 	return nil
+}
+
+// arguments is one command. It enforces maxArgs while it is decoded.
+type arguments [][]byte
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (a *arguments) UnmarshalJSON(text []byte) (err error) {
+	*a, err = decodeArguments(json.NewDecoder(bytes.NewReader(text)), maxArgs)
+	return err
+}
+
+// decodeArguments reads an array of at most limit arguments.
+func decodeArguments(in *json.Decoder, limit int) (args arguments, err error) {
+	if err := expectArray(in); err != nil {
+		return nil, err
+	}
+	for in.More() {
+		if len(args) == limit {
+			return nil, errManyArguments
+		}
+		var a argument
+		if err := in.Decode(&a); err != nil {
+			return nil, err
+		}
+		args = append(args, a)
+	}
+	_, err = in.Token() // the end of the array
+	return args, err
 }
 
 // expectArray reads the start of a JSON array.
@@ -127,15 +144,21 @@ type call struct {
 // fail completes a call with an error.
 func (x *call) fail(fault string) { x.fault, x.done = fault, true }
 
+// limitRuns returns a handler that calls do for at most maxRuns requests at a time.
+func (c *Console) limitRuns(do loginHandler) loginHandler {
+	return func(w http.ResponseWriter, r *http.Request, who *login) {
+		select {
+		case c.runs <- struct{}{}:
+			defer func() { <-c.runs }()
+			do(w, r, who)
+		case <-r.Context().Done():
+			refuse(w, http.StatusServiceUnavailable, "too many concurrent requests")
+		}
+	}
+}
+
 // run runs commands in order as the login's user, and responds with all replies.
 func (c *Console) run(w http.ResponseWriter, r *http.Request, who *login) {
-	select {
-	case c.runs <- struct{}{}:
-		defer func() { <-c.runs }()
-	case <-r.Context().Done():
-		refuse(w, http.StatusServiceUnavailable, "too many concurrent requests")
-		return
-	}
 	var a runRequest
 	if !readJSON(w, r, maxRequestBytes, &a) {
 		return
@@ -145,15 +168,17 @@ func (c *Console) run(w http.ResponseWriter, r *http.Request, who *login) {
 	clean := true // the commands leave no state in the session
 	for i, args := range a.Commands {
 		x := &calls[i]
-		for _, arg := range args {
-			x.args = append(x.args, arg)
-		}
+		x.args = args
 		if why := c.checkCommand(x.args, a.Changes); why != "" {
 			x.fail(errorPrefix + why)
 			continue
 		}
 		clean = clean && c.isStateless(x.args)
 		list = append(list, x)
+	}
+	if len(list) < len(calls) && slices.ContainsFunc(list, c.isExec) {
+		c.discardTransaction(list)
+		list = nil
 	}
 	b := batch{console: c, who: who, left: maxRepliesBytes}
 	if a.Node != "" && a.Node != c.Host.Node.Member.ID.Node {
@@ -162,11 +187,8 @@ func (c *Console) run(w http.ResponseWriter, r *http.Request, who *login) {
 	if len(list) > 0 {
 		line, denied, err := c.acquireLine(r.Context(), who, a.DB)
 		switch {
-		case err != nil && who.in.User() == nil:
-			refuse(w, http.StatusUnauthorized, notLoggedIn)
-			return
 		case err != nil:
-			refuse(w, http.StatusServiceUnavailable, err.Error())
+			refuseWithoutLine(w, who, err)
 			return
 		case denied != "":
 			for _, x := range list {
@@ -179,6 +201,31 @@ func (c *Console) run(w http.ResponseWriter, r *http.Request, who *login) {
 		}
 	}
 	send(w, http.StatusOK, encodeReplies(calls))
+}
+
+func (c *Console) isExec(x *call) bool {
+	e := c.Host.Table.Called(x.args)
+	return e != nil && e.Name == "exec"
+}
+
+// discardTransaction completes the calls of a transaction from which the console has removed a command, without running them.
+func (c *Console) discardTransaction(list []*call) {
+	for _, x := range list {
+		if c.isExec(x) {
+			x.fail("EXECABORT Transaction discarded because of previous errors.")
+		} else {
+			x.reply, x.done = []byte("null"), true
+		}
+	}
+}
+
+// refuseWithoutLine responds to a request for which no line could be opened.
+func refuseWithoutLine(w http.ResponseWriter, who *login, err error) {
+	if who.in.User() == nil {
+		refuse(w, http.StatusUnauthorized, notLoggedIn)
+	} else {
+		refuse(w, http.StatusServiceUnavailable, err.Error())
+	}
 }
 
 // encodeReplies returns the response body for calls.
@@ -212,6 +259,10 @@ func encodeReplies(calls []call) []byte {
 // be matched to commands.
 var irregularReplies = map[string]bool{"monitor": true, "sync": true, "psync": true, "replconf": true, "client|reply": true}
 
+// guardsLaterCommands lists the commands that change what the connection's later commands do to the data. Those would run
+// without that effect, because a connection's state ends with its request.
+var guardsLaterCommands = map[string]bool{"watch": true, "script|debug": true, "client|import-source": true}
+
 // checkCommand returns the reason why the console does not run a command, or "". Unknown commands and wrong arities are
 // left for the server to reject.
 func (c *Console) checkCommand(args [][]byte, changes bool) string {
@@ -231,6 +282,8 @@ func (c *Console) checkCommand(args [][]byte, changes bool) string {
 		return e.Name + " may block, and is not available in the console"
 	case irregularReplies[e.Name] || desc.Flags&command.PubSub != 0 && e.Own != nil && e.Own.Subscribed:
 		return e.Name + " does not return exactly one reply, and is not available in the console"
+	case guardsLaterCommands[e.Name]:
+		return e.Name + " needs a lasting connection, and is not available in the console: use redis-cli"
 	case !changes && !e.OnlyTells(args):
 		return "changes are off"
 	}

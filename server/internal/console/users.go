@@ -14,11 +14,7 @@ func (c *Console) forbids(who *login, words ...string) string {
 	if u == nil {
 		return notLoggedIn
 	}
-	args := make([][]byte, len(words))
-	for i, word := range words {
-		args[i] = []byte(word)
-	}
-	return c.Host.Forbids(u, args)
+	return c.Host.Forbids(u, toArgs(words...))
 }
 
 // checkOpenAdmin returns the reason for rejecting all logins of users, or "". If a user without a password can create users or
@@ -32,11 +28,7 @@ func (c *Console) checkOpenAdmin() string {
 			continue
 		}
 		for _, words := range [][]string{{"ACL", "SETUSER", "x"}, {"CONFIG", "SET", "requirepass", "x"}} {
-			args := make([][]byte, len(words))
-			for i, word := range words {
-				args[i] = []byte(word)
-			}
-			if c.Host.Forbids(u, args) == "" {
+			if c.Host.Forbids(u, toArgs(words...)) == "" {
 				return "DENIED the user " + strconv.Quote(u.Name) + " has no password and may change users: give it a password, or log in with the admin-token as the password"
 			}
 		}
@@ -84,7 +76,7 @@ func (c *Console) caller(r *http.Request, user, password string, basic bool) (*l
 		why = c.checkOpenAdmin()
 	}
 	if why == "" && !basic {
-		why = checkOrigin(r)
+		why = c.checkOrigin(r)
 	}
 	// browsers attach saved passwords to requests from any page
 	if basic && (r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "") {

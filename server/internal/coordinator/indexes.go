@@ -13,7 +13,10 @@ import (
 )
 
 func (c Caller) request(op operation, command string, index []byte) request {
-	return request{Op: op, Index: string(index), Command: command, Limits: c.Limits, Importer: c.Importer, gone: c.Gone}
+	return request{
+		Op: op, Index: string(index), Command: command, Limits: c.Limits,
+		Importer: c.Importer, NoTouch: c.NoTouch, Console: c.Console, gone: c.Gone,
+	}
 }
 
 // partialWrite returns the error for a write that has failed after it changed some shards.

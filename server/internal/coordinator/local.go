@@ -48,7 +48,7 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 	slots := s.slots.of(sh, req.DB)
 	target := req.target(sh)
 	name := cmp.Or(target, req.Index)
-	if req.Op.usesIndex() {
+	if req.Op.usesIndex() && !req.Console {
 		sh.Search.NoteUse(name)
 	}
 	switch op := req.Op; {
@@ -363,7 +363,9 @@ type localQuery struct {
 func (s *Service) startQuery(sh *node.Shard, req *request, name string, slots *index.Slots, deadline time.Time) (*response, pager, error) {
 	b := budget.New(&s.host.Node.QueryMemory, deadline, sh.Queries.Done())
 	b.SetAbandoned(req.gone)
-	results, err := sh.Search.Search(name, req.Query, permissionsOf(req, rights.Read), sh.Group.Now, b)
+	query := *req.Query // the shards share it
+	query.NoTouch = req.NoTouch
+	results, err := sh.Search.Search(name, &query, permissionsOf(req, rights.Read), sh.Group.Now, b)
 	if err != nil {
 		b.Release()
 		return nil, nil, err

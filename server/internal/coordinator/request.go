@@ -65,6 +65,8 @@ type request struct {
 	Command  string // the client's, in lower case, for the check of Limits
 	Limits   string
 	Importer bool
+	NoTouch  bool
+	Console  bool
 	Spec     []byte         // opCreate, opAlter and those on feeds: the definition; opDropFeed: the database
 	Streams  []string       // opFeedStreamEnds: the keys to adopt; opCreateFeed: their end positions
 	Query    *replica.Query // opQuery

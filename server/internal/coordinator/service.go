@@ -93,6 +93,8 @@ type Caller struct {
 	Limits   string // the user's permissions, in the format of rights.ReadLimits; "" if there are no limits
 	DB       int
 	Importer bool
+	NoTouch  bool            // CLIENT NO-TOUCH
+	Console  bool            // the web console, which does not keep a temporary index alive
 	Arrived  time.Time       // when the command arrived; its timeout counts from then
 	Gone     <-chan struct{} // closed if the client disconnects during the command; may be nil
 }

@@ -1,4 +1,5 @@
 // All requests from the page to the server.
+import {idleMillis} from "./activity.js"
 import {fromText, toText} from "./bytes.js"
 import {share, shared} from "./shared.js"
 
@@ -14,14 +15,21 @@ export class Refused extends Error {
 const kept = "larder-key"
 const login = "/console/api/login"
 
+// takeKey removes the login's key from the tab, and returns it.
+export function takeKey() {
+  const key = sessionStorage.getItem(kept)
+  sessionStorage.removeItem(kept)
+  return key
+}
+
 // call sends an HTTP request and returns the decoded response.
-export async function call(method, path, body) {
+export async function call(method, path, body, key = path !== login && sessionStorage.getItem(kept)) {
   let answer, said
-  const key = path !== login && sessionStorage.getItem(kept) || "1"
+  const headers = {"Larder-Console": key || "1", "Larder-Idle": String(idleMillis())}
+  if (body !== undefined) headers["Content-Type"] = "application/json"
   try {
     answer = await fetch(path, {
-      method, cache: "no-store", credentials: "same-origin", redirect: "error",
-      headers: body === undefined ? {"Larder-Console": key} : {"Larder-Console": key, "Content-Type": "application/json"},
+      method, headers, cache: "no-store", credentials: "same-origin", redirect: "error",
       body: body === undefined ? undefined : JSON.stringify(body),
     })
     said = await answer.text()
@@ -50,12 +58,13 @@ function argument(bytes) {
   return text === undefined ? {b64: btoa(bytes)} : text
 }
 
-const post = (commands, db, node) =>
+// Unless a command names its database, it runs in the user's first one. The selected one may be forbidden.
+const post = (commands, db = shared.me?.db, node) =>
   call("POST", "/console/api/run", {db, node, changes: shared.changes, commands: commands.map(c => c.map(argument))})
 
 // ask runs commands, whose arguments are bytes, and returns the raw replies. Keyless commands run on the given node, or else on the
 // node that serves the page.
-export async function ask(commands, db = shared.db, node) {
+export async function ask(commands, db, node) {
   const {replies} = await post(commands, db, node)
   return replies
 }
@@ -82,11 +91,20 @@ export async function timed(command, db) {
   return {reply: plainReply(replies[0]), took: took[0]}
 }
 
-// one runs a command, and throws its error.
-export async function one(...command) {
-  const [reply] = await run([command])
+function throwRefused(reply) {
   if (reply instanceof Refused) throw reply
   return reply
+}
+
+// one runs a command, and throws its error.
+export const one = async (command, db) => throwRefused((await run([command], db))[0])
+
+// edit runs a command that changes a key, a user or the settings of a database, and throws its error. The server runs it only if
+// that still has the state which the user has seen: {type, read, value}, as seenState in edit.go describes.
+export async function edit(command, {type, read, value = null}, db = shared.me?.db) {
+  const seen = {type, read: read?.map(argument), value: value === null ? null : argument(value)}
+  const {replies} = await call("POST", "/console/api/edit", {db, changes: shared.changes, command: command.map(argument), seen})
+  throwRefused(plainReply(replies[0]))
 }
 
 // pairs returns the pairs of a map reply, which may also be a flat array.

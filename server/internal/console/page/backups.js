@@ -24,6 +24,9 @@ export function Backups() {
     again()
     return `Backup ${name} deleted.`
   })
+  const stop = name => act(async () => {
+    await call("POST", `/v1/backups/${encodeURIComponent(name)}/cancel`).finally(again)
+  })
   const {backups, logs = []} = status.value ?? {}
   const going = backups?.running
   const newestFirst = list.value?.toReversed()
@@ -32,7 +35,7 @@ export function Backups() {
     html`<span class=${b.state === "faulty" ? "bad" : ""}>${b.state}${b.fault && `: ${b.fault}`}</span>`,
     ...changes ? [html`<${Sure} item=${b.name} label=${b.state === "running" ? "Stop" : "Delete"}
       ask=${`${b.state === "running" ? "Stop" : "Delete"} backup ${b.name}?`}
-      yes="Yes" busy=${state.busy} act=${() => remove(b.name)} />`] : [],
+      yes="Yes" busy=${state.busy} act=${() => b.state === "running" ? stop(b.name) : remove(b.name)} />`] : [],
   ]
   return html`
     ${status.value && html`<p>${!backups
@@ -41,6 +44,7 @@ export function Backups() {
         ? `The last complete backup is ${span(Date.now() - backups.last_ok)} old.` : "There is no complete backup yet."}</span>${" "}
         Backup location: <code>${backups.to}</code>.`}</p>`}
     ${backups?.error && html`<p class="fault" role="alert">The last attempt failed: ${backups.error}</p>`}
+    ${backups?.canceled && html`<p>Backup ${backups.canceled} was stopped on request.</p>`}
     ${going && html`<p role="status">Backup in progress: ${going.done} of ${plural(going.shards, "shard")}, ${size(going.bytes)}${going.estimate && ` (${estimate(going.estimate)})`}
       <progress max="100" value=${going.estimate?.percent ?? 100 * going.done / going.shards} aria-label="Progress of the backup"></progress></p>`}
     <${Fault} of=${status.error} />

@@ -1,4 +1,5 @@
 // The largest keys of a database.
+import {noteUse} from "./activity.js"
 import {address} from "./address.js"
 import {Refused, run} from "./api.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
@@ -25,6 +26,7 @@ export function Big() {
       const sizes = await Promise.all((await nodes(true)).map(({id}) => run([["DBSIZE"]], db, id)))
       const all = sizes.reduce((sum, [n]) => sum + Number(n), 0)
       for await (const list of names("*", db)) {
+        noteUse()
         for (const part of portions(list)) {
           if (turn.current !== mine) return
           const sizes = await run(part.map(name => ["MEMORY", "USAGE", name]), db)

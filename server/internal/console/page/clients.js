@@ -4,7 +4,7 @@ import {html, useState} from "./dom.js"
 import {count, plural, size, span} from "./figures.js"
 import {onEach} from "./nodes.js"
 import {Bytes, Fault, Sure, Table, Waiting, useAct, useLoad} from "./parts.js"
-import {shared, useShared} from "./shared.js"
+import {useShared} from "./shared.js"
 
 const portion = 100 // rows added by "Show more"
 
@@ -49,9 +49,10 @@ const words = new Intl.Collator("en", {numeric: true})
 const compare = (a, b) => typeof a === "number" ? a - b : words.compare(a, b)
 
 // close ends a client's connection. The client may connect again.
-async function close({id, on}) {
-  const [reply] = await run([["CLIENT", "KILL", "ID", id]], shared.db, on)
+async function close({id, addr, on}) {
+  const [reply] = await run([["CLIENT", "KILL", "ID", id, "ADDR", addr]], undefined, on) // after a restart, the ID is another client's
   if (reply instanceof Refused) throw reply
+  if (reply === 0) throw new Error("The connection was already closed.")
 }
 
 export function Clients() {

@@ -76,7 +76,7 @@ function Reshard({of, changes, busy, does}) {
     ${changes && of.state !== "canceled" && html`<p class="does">
       <button type="button" disabled=${busy} onClick=${does("POST", `/v1/reshard/${paused ? "resume" : "pause"}`)}>${paused ? "Resume" : "Pause"}</button>
       <${Sure} item=${of.begun} label="Cancel" ask=${`Cancel ${of.goal}? Slots that have moved stay where they are.`} yes="Yes"
-        busy=${busy} act=${does("DELETE", "/v1/reshard")} /></p>`}`
+        busy=${busy} act=${does("DELETE", `/v1/reshard?begun=${of.begun ?? 0}`)} /></p>`}`
 }
 
 // Placements shows which shards have the databases, if those differ.
@@ -133,13 +133,16 @@ export function Cluster() {
       : html`<button type="button" disabled=${state.busy}
         onClick=${does("POST", `/v1/nodes/${n.id}/undrain`, `${n.client} is back in service.`)}>Undrain</button>`] : [],
   ]
-  const replica = r => html`<li><${State}
+  const makeLeader = (g, r) => changes && g.group > 0 && r.role === "voter" && r.answers && html` <${Sure} item=${[g.group, r.node]}
+    label="Make leader" ask=${`Make ${node(r.node)} the leader of shard ${g.group}? The shard then counts as placed manually.`} yes="Yes"
+    busy=${state.busy} act=${does("PUT", `/v1/shards/${g.group}/leader`, `The leadership of shard ${g.group} is moving.`, {node: r.node})} />`
+  const replica = (g, r) => html`<li key=${r.node}><${State}
     bad=${!r.answers || !!r.reason || r.role === "missing"}>${node(r.node)}<//> <small>${r.reads && r.role === "learner" ? "read replica" : r.role}${!r.answers ? ", unresponsive" : r.reason && `, ${r.reason}`}${
-    r.lag > 0 && `, ${plural(r.lag, "entry", "entries")} behind`}${r.damage && `: ${r.damage}`}</small></li>`
+    r.lag > 0 && `, ${plural(r.lag, "entry", "entries")} behind`}${r.damage && `: ${r.damage}`}</small>${makeLeader(g, r)}</li>`
   const shardRow = g => [
     g.group || "meta", g.group ? count(slots(g.slots)) : "", g.group ? written(g.slots) : "",
     ...g.load ? [count(g.load.keys), size(g.load.bytes), count(g.load.requests)] : ["", "", ""],
-    html`<ul class="plain">${g.replicas.map(replica)}</ul>`,
+    html`<ul class="plain">${g.replicas.map(r => replica(g, r))}</ul>`,
     html`<${State} bad=${trouble(g) > 1}>${["healthy", "changing", "replica missing", "no leader"][trouble(g)]}<//>`,
   ]
   const under = (path, x, name) => changes ? [html`<span class="does">
@@ -176,7 +179,7 @@ export function Cluster() {
     ${value.placements && html`<p>The slots are those of database 0.</p>`}
     ${value.read_replicas > 0 && html`<${Readers} each=${value.read_replicas} shards=${shards} />`}
     <${Portions} caption="Shards" none="No matching shards." heads=${["Shard", "Slots ", "Ranges", "Keys ", "Size ", "Requests/s ", "Replicas", "State"]}
-      items=${foundShards} row=${shardRow} urgency=${trouble} />
+      items=${foundShards} id=${g => g.group} row=${shardRow} urgency=${trouble} />
     <p class="quiet">Requests/s counts the commands on a shard's keys, on all its replicas. Unlike <code>INFO</code>, it omits
       commands such as <code>PING</code>, and those within scripts.</p>
     <h2>Slot migrations</h2>

@@ -1,80 +1,81 @@
 // A paginated view of a hash, list, set, sorted set or stream, with editing of single elements.
 import {one, pairs} from "./api.js"
 import {fromText, glob} from "./bytes.js"
+import {Conflict, editKey, useDraft} from "./conflict.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
-import {Field, useField} from "./editor.js"
+import {Field, useField, ValueEditor} from "./editor.js"
 import {plural} from "./figures.js"
 import {Bytes, Fault, Sure, shortText, useAct} from "./parts.js"
 import {useShared} from "./shared.js"
 
 const portion = 100
+const maxScanCount = 5000
 
-// scanned returns a page loader that uses the cursor of HSCAN or SSCAN.
-const scanned = (command, row) => async (name, at, match) => {
-  const reply = await one(command, name, at ?? "0", "MATCH", match || "*", "COUNT", portion)
-  return {rows: row(reply[1]), next: String(reply[0]) === "0" ? undefined : String(reply[0])}
+// scanned returns a page loader that uses the cursor of HSCAN or SSCAN. It takes longer steps while few elements match.
+const scanned = (command, toRows) => async (db, name, {cursor, count} = {cursor: "0", count: portion}, match) => {
+  const [next, found] = await one([command, name, cursor, "MATCH", match || "*", "COUNT", count], db)
+  const rows = toRows(found)
+  const nextCount = rows.length < portion / 10 ? Math.min(2 * count, maxScanCount) : count
+  return {rows, next: String(next) === "0" ? undefined : {cursor: String(next), count: nextCount}}
 }
 
 // ranged returns a page loader that uses an index.
-const ranged = (command, row) => async (name, at = 0) => {
-  const reply = await command(name, at, at + portion - 1)
-  return {rows: reply.map((r, i) => row(r, at + i)), next: reply.length === portion ? at + portion : undefined}
+const ranged = (command, toRows) => async (db, name, at = 0) => {
+  const rows = toRows(await one(command(name, at, at + portion - 1), db), at)
+  return {rows, next: rows.length === portion ? at + portion : undefined}
 }
 
-// keepsEnd sets a field's value and preserves its TTL, which HSET would remove.
-async function keepsEnd(name, field, value) {
-  const [left] = await one("HPTTL", name, "FIELDS", 1, field)
-  return left >= 0 ? one("HSETEX", name, "FXX", "KEEPTTL", "FIELDS", 1, field, value) : one("HSET", name, field, value)
-}
-
-// atIndex runs a script atomically if the list element at index still has the old value. Indexes can shift at any time.
-async function atIndex(script, name, index, old, value) {
-  const found = await one("EVAL", `if redis.call("LINDEX", KEYS[1], ARGV[1]) ~= ARGV[2] then return 0 end ${script} return 1`,
-    1, name, index, old, value)
-  if (!found) throw new Error("The list was changed by another client: reload it.")
-}
-
-const setAt = `redis.call("LSET", KEYS[1], ARGV[1], ARGV[3])`
-
-// removeAt removes an element by index. Redis has no command for that, so the element is first replaced with a unique value.
-const removeAt = (name, index, old) => atIndex(`${setAt} redis.call("LREM", KEYS[1], 1, ARGV[3])`, name, index, old,
-  `deleted ${crypto.getRandomValues(new Uint32Array(4)).join("-")}`)
-
-// For each type: the length command, the column headings, the page loader (cells are bytes), the editable column and its edit
-// function, and the functions that remove and add a row, with the latter's fields. found means that the type supports a pattern
-// search.
+// For each type:
+//   length, heads, rows   the length command, the column headings, and the page loader, whose cells are bytes
+//   found                 the loader supports a pattern
+//   shown                 the state in which a row exists as shown; see conflict.js
+//   absent                the state in which the row does not exist yet, if rows are unique
+//   edits, edit           the editable column, and the command that changes it
+//   remove, add, fields   the commands that remove and add a row, and the labels of the latter's arguments
+//   shifts                rows have no identity but their index, so a conflict concerns the whole key
 export const collections = {
   hash: {
     length: "HLEN", one: "field", heads: ["Field", "Value"], found: true, rows: scanned("HSCAN", pairs),
-    edits: 1, edit: (name, [field], value) => keepsEnd(name, field, value), remove: (name, [field]) => one("HDEL", name, field),
-    fields: ["Field", "Value"], add: (name, field, value) => one("HSET", name, field, value),
+    shown: (name, [field, value]) => ({read: ["HGET", name, field], value}),
+    absent: (name, field) => ({read: ["HGET", name, field], value: null}),
+    edits: 1, edit: (name, [field], value) => ["HSETEX", name, "KEEPTTL", "FIELDS", 1, field, value],
+    remove: (name, [field]) => ["HDEL", name, field],
+    fields: ["Field", "Value"], add: (name, field, value) => ["HSET", name, field, value],
   },
   list: {
-    length: "LLEN", one: "element", heads: ["Index ", "Value"],
-    rows: ranged((name, from, to) => one("LRANGE", name, from, to), (value, i) => [String(i), value]),
-    edits: 1, edit: (name, [i, old], value) => atIndex(setAt, name, i, old, value),
-    remove: (name, [i, old]) => removeAt(name, i, old), fields: ["Value to append"], add: (name, value) => one("RPUSH", name, value),
+    length: "LLEN", one: "element", heads: ["Index ", "Value"], shifts: true,
+    rows: ranged((name, from, to) => ["LRANGE", name, from, to], (values, at) => values.map((value, i) => [String(at + i), value])),
+    shown: (name, [index, value]) => ({read: ["LINDEX", name, index], value}),
+    edits: 1, edit: (name, [index], value) => ["LSET", name, index, value],
+    remove: (name, [, value]) => ["LREM", name, 1, value], // the server removes the element that LINDEX has read
+    fields: ["Value to append"], add: (name, value) => ["RPUSH", name, value],
   },
   set: {
     length: "SCARD", one: "member", heads: ["Member"], found: true, rows: scanned("SSCAN", list => list.map(m => [m])),
-    remove: (name, [member]) => one("SREM", name, member), fields: ["Member"], add: (name, member) => one("SADD", name, member),
+    shown: (name, [member]) => ({read: ["SISMEMBER", name, member], value: 1}),
+    absent: (name, member) => ({read: ["SISMEMBER", name, member], value: 0}),
+    remove: (name, [member]) => ["SREM", name, member],
+    fields: ["Member"], add: (name, member) => ["SADD", name, member],
   },
   zset: {
     length: "ZCARD", one: "member", heads: ["Score ", "Member"],
-    rows: ranged(async (name, from, to) => pairs(await one("ZRANGE", name, from, to, "WITHSCORES")), 
-      ([member, score]) => [String(score), member]),
-    edits: 0, edit: (name, [, member], score) => one("ZADD", name, "XX", score, member),
-    remove: (name, [, member]) => one("ZREM", name, member),
-    fields: ["Score", "Member"], add: (name, score, member) => one("ZADD", name, score, member),
+    rows: ranged((name, from, to) => ["ZRANGE", name, from, to, "WITHSCORES"],
+      reply => pairs(reply).map(([member, score]) => [String(score), member])),
+    shown: (name, [score, member]) => ({read: ["ZSCORE", name, member], value: score}),
+    absent: (name, _, member) => ({read: ["ZSCORE", name, member], value: null}),
+    edits: 0, edit: (name, [, member], score) => ["ZADD", name, score, member],
+    remove: (name, [, member]) => ["ZREM", name, member],
+    fields: ["Score", "Member"], add: (name, score, member) => ["ZADD", name, score, member],
   },
   stream: {
     length: "XLEN", one: "entry", many: "entries", heads: ["ID", "Fields"],
-    rows: async (name, at = "+") => {
-      const reply = await one("XREVRANGE", name, at, "-", "COUNT", portion)
+    rows: async (db, name, at = "+") => {
+      const reply = await one(["XREVRANGE", name, at, "-", "COUNT", portion], db)
       return {rows: reply.map(([id, fields]) => [id, pairs(fields)]), next: reply.length === portion ? "(" + reply.at(-1)[0] : undefined}
     },
-    remove: (name, [id]) => one("XDEL", name, id), fields: ["Field", "Value"],
-    add: (name, field, value) => one("XADD", name, "*", field, value),
+    shown: (name, [id]) => ({read: ["XRANGE", name, id, id], value: 1}),
+    remove: (name, [id]) => ["XDEL", name, id],
+    fields: ["Field", "Value"], add: (name, field, value) => ["XADD", name, "*", field, value],
   },
 }
 
@@ -87,77 +88,80 @@ function Cell({of}) {
 // nameOf returns the cell by which users know an element: not its index or its score.
 const nameOf = (kind, row) => row[kind.heads.findIndex(h => !h.endsWith(" "))]
 
-function Row({kind, row, heads, changed, name}) {
-  const {changes} = useShared()
-  const [edits, edit] = useState(false)
-  const [act, state] = useAct()
-  const does = async what => {
-    if (!await act(what)) return
-    edit(false)
-    changed()
-  }
-  return html`<tr>${row.map((cell, i) => html`<td class=${heads[i].endsWith(" ") ? "figure" : ""}
-    data-head=${heads[i].trim()}>${edits && i === kind.edits
-      ? html`<${Edit} label=${heads[i].trim()} value=${cell} busy=${state.busy} end=${() => edit(false)}
-        save=${news => does(() => kind.edit(name, row, news))} />`
-      : html`<${Cell} of=${cell} />`}</td>`)}
-    ${changes && html`<td class="does">${kind.edit && !edits && html`<button type="button" onClick=${() => edit(true)}>Edit</button> `}
-      ${!edits && html`<${Sure} label="Delete" ask=${`Delete the ${kind.one} ${shortText(nameOf(kind, row))}?`} yes="Yes" busy=${state.busy}
-        act=${() => does(() => kind.remove(name, row))} />`}
-      <${Fault} of=${state.error} /></td>`}</tr>`
-}
+const idOf = (kind, row) => kind.shifts ? JSON.stringify(row) : nameOf(kind, row)
 
 // linesOf returns the height of an element's input field. A single-line field would lose line breaks.
 const linesOf = label => label === "Score" ? undefined : 3
 
-function Edit({label, value, busy, save, end}) {
-  const field = useField(value)
-  const send = event => {
-    event.preventDefault()
-    save(field.read())
-  }
-  return html`<form class="edit" onSubmit=${send} onKeyDown=${e => e.key === "Escape" && end()}>
-    <${Field} label=${label} field=${field} lines=${linesOf(label)} focus />
-    <button class="main" disabled=${busy}>Save</button> <button type="button" onClick=${end}>Cancel</button></form>`
-}
-
-// Add is the form for adding an element. kind is one of collections, or any object with fields and add.
-export function Add({kind, name, changed}) {
-  const fields = [useField(), useField()].slice(0, kind.fields.length)
+// Add is the form for adding an element. add gets the bytes of the fields that labels names.
+export function Add({labels, add, changed}) {
+  const fields = [useField(), useField()].slice(0, labels.length)
   const [act, state] = useAct()
-  const send = async event => {
-    event.preventDefault()
-    if (!await act(() => kind.add(name, ...fields.map(f => f.read())))) return
+  useDraft(fields.some(f => f.text !== ""))
+  const finish = async action => {
+    if (!await act(action)) return
     for (const f of fields) f.clear()
     changed()
   }
-  return html`<form class="line add" onSubmit=${send}>${fields.map((f, i) => html`<${Field} label=${kind.fields[i]} field=${f}
-    lines=${linesOf(kind.fields[i])} />`)}
-    <button disabled=${state.busy}>Add</button><${Fault} of=${state.error} /></form>`
+  const send = event => {
+    event.preventDefault()
+    finish(() => add(fields.map(f => f.read())))
+  }
+  return html`<form class="line add" onSubmit=${send}>${fields.map((f, i) => html`<${Field} label=${labels[i]} field=${f}
+    lines=${linesOf(labels[i])} />`)}
+    <button disabled=${state.busy}>Add</button></form>
+    <${Fault} of=${state.error} />
+    ${state.error instanceof Conflict && html`<button type="button" onClick=${() => finish(() => {})}>Discard and reload</button>`}`
 }
 
-export function Collection({name, db, type, changed}) {
-  const kind = collections[type]
-  const {changes, round} = useShared()
+// useRows loads the rows that match a pattern. more appends some, and reload replaces them with as many as there are now.
+function useRows(kind, db, name, match) {
+  const {round} = useShared()
   const [state, set] = useState({rows: []})
-  const [match, find] = useState("")
   const turn = useRef(0)
-  const load = async (at, before) => {
+  const load = async (at, before, wanted) => {
     const mine = ++turn.current
+    const rows = new Map(before.map(row => [idOf(kind, row), row])) // a scan may return an element twice
     set(s => ({...s, busy: true, error: undefined}))
     try {
-      const [length, page] = await Promise.all([one(kind.length, name), kind.rows(name, at, match)])
-      if (turn.current === mine) set({rows: [...before, ...page.rows], next: page.next, length})
+      const length = await one([kind.length, name], db)
+      do {
+        const page = await kind.rows(db, name, at, match)
+        if (turn.current !== mine) return
+        for (const row of page.rows) rows.set(idOf(kind, row), row)
+        at = page.next
+      } while (at !== undefined && rows.size < wanted)
+      set({rows: [...rows.values()], next: at, length, match})
     } catch (error) {
       if (turn.current === mine) set(s => ({...s, busy: false, error}))
     }
   }
+  const step = match ? portion : 1
+  const reload = () => load(undefined, [], Math.max(state.match === match ? state.rows.length : 0, step))
   useEffect(() => {
-    load(undefined, [])
+    reload()
     return () => { turn.current++ }
-  }, [name, db, type, match, round])
+  }, [match, round])
+  return {...state, reload, more: () => load(state.next, state.rows, state.rows.length + step)}
+}
+
+// withEdited returns the rows with the one that is being edited, as it was then, even if it has since been changed or removed.
+function withEdited(kind, rows, edited) {
+  if (!edited) return rows
+  const at = rows.findIndex(row => idOf(kind, row) === idOf(kind, edited))
+  return at < 0 ? [edited, ...rows] : rows.with(at, edited)
+}
+
+export function Collection({name, db, type, changed}) {
+  const kind = collections[type]
+  const {changes} = useShared()
+  const [match, find] = useState("")
+  const [selected, edit] = useState()
+  const [act, removal] = useAct()
+  const {rows, next, length, busy, error, reload, more} = useRows(kind, db, name, match)
+  const edited = changes && selected
   const again = () => {
-    load(undefined, [])
+    reload()
     changed()
   }
   const search = event => {
@@ -165,20 +169,31 @@ export function Collection({name, db, type, changed}) {
     const typed = fromText(new FormData(event.target).get("match"))
     find(typed && glob(typed) === typed ? `*${typed}*` : typed)
   }
-  const {rows, next, length, busy, error} = state
+  const write = (command, seen) => editKey(db, command, {type, ...seen}, kind.shifts ? type : kind.one)
+  const editor = (row, label) => html`<${ValueEditor} label=${label} lines=${linesOf(label)} seen=${kind.shown(name, row)}
+    overwrites=${!kind.shifts} save=${(value, seen) => write(kind.edit(name, row, value), seen)} end=${() => { edit(); again() }} />`
+  const actions = row => html`
+    ${kind.edit && html`<button type="button" disabled=${!!edited} onClick=${() => edit(row)}>Edit</button> `}
+    <${Sure} item=${row} label="Delete" ask=${`Delete the ${kind.one} ${shortText(nameOf(kind, row))}?`} yes="Yes" busy=${removal.busy}
+      act=${() => act(() => write(kind.remove(name, row), kind.shown(name, row)).finally(again))} />`
+  const tableRow = row => html`<tr key=${idOf(kind, row)}>
+    ${kind.heads.map((head, i) => html`<td class=${head.endsWith(" ") ? "figure" : ""} data-head=${head.trim()}>${
+      row === edited && i === kind.edits ? editor(row, head.trim()) : html`<${Cell} of=${row[i]} />`}</td>`)}
+    ${changes && html`<td class="does">${row !== edited && actions(row)}</td>`}</tr>`
+  const shown = withEdited(kind, rows, edited)
   return html`
-    ${kind.found && length > portion && html`<form class="line" onSubmit=${search}><label class="grow">Find a ${kind.one}
+    ${kind.found && (length > portion || match) && html`<form class="line" onSubmit=${search}><label class="grow">Find a ${kind.one}
       <input type="search" name="match" autocomplete="off" spellcheck=${false} /></label><button>Find</button></form>`}
-    <${Fault} of=${error} />
-    ${length !== undefined && html`<p
-      class="quiet">${plural(length, kind.one, kind.many)}${rows.length < length && `, ${rows.length} shown`}</p>`}
-    ${rows.length > 0 && html`<div class="wide" tabindex="0" role="region" aria-label="Contents"><table class="members">
+    <${Fault} of=${error ?? removal.error} />
+    ${length !== undefined && html`<p class="quiet" role="status">${busy && match ? "Scanning…"
+      : plural(length, kind.one, kind.many) + (rows.length < length ? `, ${rows.length} shown` : "")}</p>`}
+    ${shown.length > 0 && html`<div class="wide" tabindex="0" role="region" aria-label="Contents"><table class="members">
       <thead><tr>${kind.heads.map(h => html`<th scope="col"
         class=${h.endsWith(" ") ? "figure" : ""}>${h.trim()}</th>`)}${changes && html`<th><span
         class="unseen">Actions</span></th>`}</tr></thead>
-      <tbody>${rows.map(row => html`<${Row} key=${JSON.stringify(row)} kind=${kind} row=${row} heads=${kind.heads} name=${name}
-        changed=${again} />`)}</tbody>
+      <tbody>${shown.map(tableRow)}</tbody>
     </table></div>`}
-    ${next !== undefined && html`<button type="button" disabled=${busy} onClick=${() => load(next, rows)}>Show more</button>`}
-    ${changes && html`<${Add} kind=${kind} name=${name} changed=${again} />`}`
+    ${next !== undefined && html`<button type="button" disabled=${busy} onClick=${more}>Show more</button>`}
+    ${changes && html`<${Add} labels=${kind.fields} changed=${again}
+      add=${cells => write(kind.add(name, ...cells), kind.absent?.(name, ...cells))} />`}`
 }

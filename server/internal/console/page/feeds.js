@@ -9,9 +9,9 @@ import {useShared} from "./shared.js"
 const pollInterval = 3000 // milliseconds
 
 // loadFeeds describes all feeds. Any node answers for the cluster. A feed that the user may not read has only a name and an error.
-async function loadFeeds() {
-  const names = await one("FEED.LIST")
-  const replies = names.length ? await run(names.map(name => ["FEED.INFO", name])) : []
+async function loadFeeds(db) {
+  const names = await one(["FEED.LIST"], db)
+  const replies = names.length ? await run(names.map(name => ["FEED.INFO", name]), db) : []
   return replies.map((reply, i) => reply instanceof Refused ? {name: names[i], error: reply} : object(reply))
 }
 
@@ -36,7 +36,7 @@ function Feed({db, feed}) {
 
 export function Feeds() {
   const {db} = useShared()
-  const {value, error} = useLoad(loadFeeds, [db], pollInterval)
+  const {value, error} = useLoad(() => loadFeeds(db), [db], pollInterval)
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
   return html`<${Fault} of=${error} />${!value.length && html`<p>Database ${db} has no change feeds. A feed records the changes of keys in a
       stream. To try one, run <code>FEED.CREATE changes MAXLEN 10000</code> in the <a href="#shell">command line</a>.</p>`}

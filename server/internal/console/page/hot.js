@@ -44,7 +44,7 @@ export function Hot() {
     return `Hot keys are counted until the nodes restart. CONFIG REWRITE keeps the setting, and ${directive} 0 disables it.`
   })
   if (off) {
-    return html`<p class="quiet">Hot keys are not counted. <code>${counting.join(" ")}</code> makes each node sample one command in a hundred.</p>
+    return html`<p class="quiet">Hot keys are not counted. <code>${counting.join(" ")}</code> makes each node count them.</p>
       <${WithChanges} to="count hot keys"><button type="button" class="main" disabled=${state.busy} onClick=${count}>Count hot keys</button><//>
       <${Fault} of=${state.error} />`
   }

@@ -4,9 +4,11 @@ import {fromText, glob} from "./bytes.js"
 import {html, useState} from "./dom.js"
 import {Field, useField} from "./editor.js"
 import {Key} from "./key.js"
-import {share, useShared} from "./shared.js"
+import {share, shared, useShared} from "./shared.js"
 import {Sweep} from "./sweep.js"
 import {Tree} from "./tree.js"
+
+export const isDatabase = text => /^\d+$/.test(text ?? "") && Number(text) < shared.me?.databases
 
 export function Database() {
   const {db, me} = useShared()
@@ -61,6 +63,7 @@ export function Keys({path}) {
         wider=${pattern && glob(pattern) === pattern && (() => { type(`*${typed}*`); search(`*${pattern}*`) })} />
     </section>
     ${open === undefined ? html`<p class="quiet hint">Select a key to see its value.</p>`
+      : !isDatabase(path[0]) ? html`<p class="fault" role="alert">There is no database ${path[0]}. <a href="#keys">Back to all keys</a></p>`
       : html`<${Key} key=${`${db} ${name}`} db=${db} name=${open} />`}
   </div>`
 }

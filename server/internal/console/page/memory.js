@@ -1,6 +1,7 @@
 // Memory usage by category, by key prefix and by key.
 import {info, one, Refused} from "./api.js"
 import {Big} from "./big.js"
+import {DatabaseSettings} from "./database.js"
 import {html} from "./dom.js"
 import {count, micros, size} from "./figures.js"
 import {onEach} from "./nodes.js"
@@ -25,7 +26,7 @@ async function parts() {
   const replies = await onEach(false, "INFO", "memory")
   const refused = replies.find(r => r.reply instanceof Refused)
   if (refused) throw refused.reply
-  return {own: partsOf(info(await one("INFO", "memory"))), all: replies.map(r => partsOf(info(r.reply)))}
+  return {own: partsOf(info(await one(["INFO", "memory"]))), all: replies.map(r => partsOf(info(r.reply)))}
 }
 
 function Parts() {
@@ -86,10 +87,11 @@ async function databases() {
 }
 
 function Databases() {
-  const {value, error} = useLoad(databases, [], 10000)
+  const {value, error, reload} = useLoad(databases, [], 10000)
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
   return html`<${Table} caption="Databases" none="No database is in use." rows=${value}
-    heads=${["Database", "Fullest node", "Keys there ", "Size there ", "Limit ", "Policy", "Redelivery", "Hit ratio, all nodes ", "Evicted ", "Expired "]} />`
+    heads=${["Database", "Fullest node", "Keys there ", "Size there ", "Limit ", "Policy", "Redelivery", "Hit ratio, all nodes ", "Evicted ", "Expired "]} />
+    <${DatabaseSettings} changed=${reload} />`
 }
 
 export function Memory() {

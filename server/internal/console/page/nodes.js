@@ -4,7 +4,7 @@ import {shared} from "./shared.js"
 
 // nodes lists the responsive nodes. With leading, it lists only shard leaders, or just this node outside cluster mode.
 export async function nodes(leading) {
-  if (leading && !shared.me.clustered) return [{}]
+  if (leading && !shared.me?.clustered) return [{}]
   try {
     return (await call("GET", "/v1/nodes")).filter(n => n.answers && (!leading || n.leads))
   } catch (error) {
@@ -17,7 +17,7 @@ export async function nodes(leading) {
 // node.
 export async function onEach(leading, ...command) {
   const list = await nodes(leading)
-  return Promise.all(list.map(async ({id, client}) => ({id, reply: (await run([command], shared.db, id))[0], node: list.length > 1 ? client : undefined})))
+  return Promise.all(list.map(async ({id, client}) => ({id, reply: (await run([command], undefined, id))[0], node: list.length > 1 ? client : undefined})))
 }
 
 // everywhere runs a command that returns an array on those nodes, and concatenates the replies. Each element is paired with its

@@ -164,7 +164,7 @@ function Totals({nodes, history, members = []}) {
 export function Overview() {
   const all = useLoad(() => infoOfAll("clients", "stats", "dbstats", "history"), [], 10000)
   const history = useLoad(() => call("GET", "/console/api/history"), [], 10000)
-  const figures = useLoad(async () => info(await one("INFO", "all")), [], 10000)
+  const figures = useLoad(async () => info(await one(["INFO", "all"])), [], 10000)
   const status = useLoad(() => call("GET", "/v1/status"), [], 10000)
   const slow = useLoad(slowCommands, [], 10000)
   const limits = useLoad(limitAlarms, [], 10000)

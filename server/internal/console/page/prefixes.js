@@ -1,12 +1,13 @@
 // Memory usage by key prefix, estimated from a sample because a full scan may take too long. A sample would miss the few keys that
 // hold much of the memory, so collections are also searched for by type, and each one found counts once.
-import {info, Refused, run} from "./api.js"
+import {Refused, run} from "./api.js"
 import {html, useEffect, useRef} from "./dom.js"
 import {about, count, plural, size} from "./figures.js"
 import {Database} from "./keys.js"
 import {nodes} from "./nodes.js"
 import {Bytes, Fault, Table, useAct} from "./parts.js"
 import {useShared} from "./shared.js"
+import {infoOfAll, parseParts} from "./totals.js"
 import {names, portions} from "./walk.js"
 
 const sample = 2000    // sample size, in keys
@@ -71,15 +72,12 @@ function combine(sampled, measured) {
   return [...[...once.values()].map(k => ({...k, stands: 1})), ...sampled.filter(k => !once.has(k.key))]
 }
 
-// bytesInMemory returns the memory of one copy of all keys. A node of a cluster also holds shards that it does not lead.
-async function bytesInMemory(leaders) {
-  let bytes = 0
-  for (const {id, leads, replicas} of leaders) {
-    const [reply] = await run([["INFO", "memory"]], 0, id)
-    if (reply instanceof Refused) return 0
-    bytes += Number(info(reply).larder_front_live) * (replicas ? Math.min(leads / replicas, 1) : 1)
-  }
-  return bytes
+// databaseBytes returns the size of one copy of a database with that many keys, from the mean size of a key on all nodes. It is 0 if
+// the user may not run INFO.
+async function databaseBytes(db, keys) {
+  const stats = (await infoOfAll("dbstats").catch(() => [])).map(({fields}) => parseParts(fields[`dbstat_${db}`]))
+  const sum = part => stats.reduce((total, s) => total + Number(s[part] ?? 0), 0)
+  return sum("keys") && keys * sum("bytes") / sum("keys")
 }
 
 // look measures all keys of a small database, and a sample of a larger one. It ends early when the view is closed.
@@ -92,7 +90,7 @@ async function look(db, open) {
   if (all > sample) {
     const drawn = await Promise.all(list.filter(n => n.has).map(n => draw(db, n.id, n.has, Math.ceil(sample * n.has / all), goes)))
     const sampled = drawn.flat(), measured = await searchCollections(db, open)
-    return {all, sampled: sampled.length, measured: measured.size, keys: combine(sampled, measured), inMemory: await bytesInMemory(leaders)}
+    return {all, sampled: sampled.length, measured: measured.size, keys: combine(sampled, measured), bytes: await databaseBytes(db, all)}
   }
   const seen = new Set()
   for await (const some of names("*", db)) {
@@ -124,10 +122,10 @@ function Sample({db}) {
   }, [])
   const groups = found ? byPrefix(found.keys) : []
   const explained = groups.reduce((sum, g) => sum + g.bytes, 0)
-  const total = Math.max(explained, found?.inMemory ?? 0)
+  const total = Math.max(explained, found?.bytes ?? 0)
   const row = (bytes, keys, name) => [html`<b>${size(bytes)}</b>`, `${(100 * bytes / total).toFixed(1)}\u00a0%`, keys, name]
   const rows = groups.slice(0, lines).map(g => row(g.bytes, about(Math.round(g.keys)), g.prefix ? html`<${Bytes} of=${g.prefix} />` : "none"))
-  if (total > explained) rows.push(row(total - explained, "–", html`<i>Unattributed: large keys that were missed, and other databases</i>`))
+  if (total > explained) rows.push(row(total - explained, "–", html`<i>Unattributed: large keys that were missed</i>`))
 
   return html`<div class="line"><${Database} /><button type="button" class="main" disabled=${busy} onClick=${() => act(() => look(db, open))}>Take
       another sample</button><span class="quiet" role="status">${busy ? "Sampling keys…" : !found ? ""

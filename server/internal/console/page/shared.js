@@ -2,13 +2,13 @@
 import {useEffect, useState} from "./dom.js"
 
 export const shared = {
-  me: null,          // the logged-in user, kept after the session expires
+  me: null,          // the logged-in user
   door: "tried",     // open: logged in; closed: the login form is shown; tried: not yet known
   refusal: null,     // why the server rejects all logins
   left: false,       // the user logged out, so do not log in automatically
   gone: false,       // the server is not responding
   changes: false,    // the user has switched changes on
-  ended: 0,          // the number of sessions that have ended
+  expiredUser: null, // the name of the user whose session has expired
   db: 0,             // the selected database
   round: 0,          // incremented to reload all views
 }

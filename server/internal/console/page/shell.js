@@ -28,7 +28,7 @@ async function answer(line) {
     transaction = [args]
     return "OK\n"
   }
-  if (!transaction) return shown((await ask([args]))[0])
+  if (!transaction) return shown((await ask([args], shared.db))[0])
   if (word === "DISCARD") {
     transaction = null
     return "OK\n"
@@ -37,7 +37,7 @@ async function answer(line) {
   if (word !== "EXEC") return "QUEUED\n"
   const sent = transaction
   transaction = null
-  const replies = await ask(sent)
+  const replies = await ask(sent, shared.db)
   const wrong = replies.slice(0, -1).filter(r => r?.error !== undefined)
   return [...wrong, replies.at(-1)].map(r => shown(r)).join("")
 }

@@ -1,4 +1,5 @@
 // Deletes all keys that match a pattern: counts them first, and then deletes in batches that can be stopped.
+import {noteUse} from "./activity.js"
 import {Refused, run} from "./api.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
 import {count, plural} from "./figures.js"
@@ -39,6 +40,7 @@ export function Sweep({pattern, db, close}) {
       let found = 0, some = []
       for await (const list of names(pattern, db)) {
         if (turn.current !== mine) return
+        noteUse()
         found += list.length
         some = [...some, ...list.slice(0, samples - some.length)]
         set(s => ({...s, found, some}))
@@ -56,6 +58,7 @@ export function Sweep({pattern, db, close}) {
     let removed = 0
     try {
       for await (const list of names(state.pattern, state.db)) {
+        noteUse()
         for (const part of portions(list)) {
           if (turn.current !== mine) return
           removed += await remove(part, state.db)

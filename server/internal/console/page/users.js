@@ -1,5 +1,5 @@
 // ACL users and their permissions, and the log of denials.
-import {info, object, one, Refused, run} from "./api.js"
+import {edit, info, object, Refused, run} from "./api.js"
 import {fromText, plain, toText} from "./bytes.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
 import {count, micros, moment, plural} from "./figures.js"
@@ -14,31 +14,36 @@ const words = rules => rules.match(/\([^)]*\)|[^ \t-\r]+/g) ?? []
 function read(line) {
   const [, name, ...rest] = words(line)
   const own = w => w === "on" || w === "off" || w === "nopass" || w[0] === "#" || w === "sanitize-payload"
-  return {name, on: rest.includes("on"), open: rest.includes("nopass"), hashes: rest.filter(w => w[0] === "#"),
+  return {line, name, on: rest.includes("on"), open: rest.includes("nopass"), hashes: rest.filter(w => w[0] === "#"),
     rules: rest.filter(w => !own(w)).join(" ")}
 }
 
-function Change({user, end}) {
+// rulesOf returns the arguments of ACL SETUSER that apply a form to base. The form was filled from seen, and the parts that it has not
+// changed remain those of base. Both are undefined for a new user.
+function rulesOf(form, seen, base) {
+  const part = name => form[name] === seen?.[name] ? base[name] : form[name]
+  const secrets = form.password ? [">" + form.password] : part("open") ? ["nopass"] : base?.hashes ?? []
+  return ["reset", part("on") ? "on" : "off", ...secrets, ...words(part("rules"))]
+}
+
+const describe = u => `${u.on ? "enabled" : "disabled"}, ${u.open ? "needs no password" : `has ${plural(u.hashes.length, "password")}`}`
+
+// Change is the editor of a user, or of a new one. user is the state when it was opened, and current the latest one.
+function Change({user, current, reload, end}) {
   const [act, state] = useAct()
   const first = useRef(null)
   useEffect(() => first.current.focus(), [])
   const [open, ask] = useState(!!user?.open)
   const shown = plain(user?.rules ?? "") // otherwise the field would corrupt the rules, and saving would remove permissions
-  const save = async event => {
+  const save = async (event, base) => {
     event.preventDefault()
-    const form = new FormData(event.target), text = name => fromText(form.get(name) ?? "")
-    const password = text("password")
-    const secrets = open ? ["nopass"] : password ? [">" + password] : user?.hashes ?? []
-    const name = user?.name ?? text("name")
-    const saved = await act(async () => {
-      if (!user && (await one("ACL", "LIST")).some(line => read(line).name === name)) {
-        throw new Error(`The user ${shortText(name)} already exists. Choose another name, or edit that user.`)
-      }
-      await one("ACL", "SETUSER", name, "reset", form.get("on") ? "on" : "off", ...secrets, ...words(text("rules")))
-    })
-    if (saved) end(true)
+    const data = new FormData(first.current.form), text = name => fromText(data.get(name) ?? "")
+    const form = {on: !!data.get("on"), open, password: text("password"), rules: text("rules")}
+    const command = ["ACL", "SETUSER", user?.name ?? text("name"), ...rulesOf(form, user, base)]
+    if (await act(() => edit(command, {value: base?.line}).finally(reload))) end()
   }
-  return html`<form class="panel" onSubmit=${save} onKeyDown=${e => e.key === "Escape" && end()}
+  const differs = state.error && current && current.line !== user.line
+  return html`<form class="panel" onSubmit=${e => save(e, user)} onKeyDown=${e => e.key === "Escape" && end()}
     aria-label=${user ? "Edit user" : "New user"}>
     ${user ? html`<h3><${Bytes} of=${user.name} /></h3>
       <input autocomplete="username" hidden readonly value=${toText(user.name) ?? ""} />` // for password managers
@@ -54,8 +59,12 @@ function Change({user, end}) {
     <p class="quiet"><code>~app:*</code> these keys, <code>%R~*</code> all keys for reading, <code>&*</code> all channels,${" "}
       <code>+@read</code> read commands, <code>+get</code> one command, <code>-@dangerous</code> no dangerous commands,${" "}
       <code>db=1,2</code> these databases, <code>max-connections=50</code> and <code>max-commands-per-second=1000</code> limits per node.</p>
-    <button class="main" disabled=${state.busy || !shown}>Save</button> <button type="button" onClick=${() => end()}>Cancel</button>
-    <${Fault} of=${state.error} /></form>`
+    <p class="does"><button class="main" disabled=${state.busy || !shown}>Save</button>
+      <button type="button" onClick=${end}>Cancel</button></p>
+    <${Fault} of=${state.error} />
+    ${differs && html`<p>The user is now ${describe(current)}${current.hashes.join() !== user.hashes.join() && " (changed)"}, and has these
+        rules: <code><${Bytes} of=${current.rules} most=${2000} /></code></p>
+      <button type="button" class="danger" onClick=${e => save(e, current)}>Apply my changes to this user</button>`}</form>`
 }
 
 // usageRows converts INFO userstats, whose user names are percent-encoded, to the rows of a table.
@@ -71,33 +80,27 @@ function usageRows(text) {
 
 export function Users() {
   const {changes, me} = useShared()
-  const [edited, edit] = useState(null) // a user's name; "": a new one
+  const [edited, open] = useState(null) // {user}, which is undefined for a new one
   const [act, state] = useAct()
   const {value, error, reload} = useLoad(() => run([["ACL", "LIST"], ["ACL", "LOG", 50], ["INFO", "userstats"]]), [], 10000)
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
   const [list, log, usage] = value
   const users = list instanceof Refused ? [] : list.map(read)
-  const remove = name => act(async () => {
-    await one("ACL", "DELUSER", name)
-    reload()
-  })
-  const end = saved => {
-    edit(null)
-    if (saved) reload()
-  }
+  const remove = u => act(() => edit(["ACL", "DELUSER", u.name], {value: u.line}).finally(reload))
   const row = u => [
     html`<b><${Bytes} of=${u.name} /></b>${fromText(me.user) === u.name && html` <small>you</small>`}`, u.on ? "enabled" : "disabled",
     u.open ? html`<span class=${u.on ? "bad" : ""}>none needed</span>` : u.hashes.length ? plural(u.hashes.length, "password") : "none set",
     html`<code class="rules"><${Bytes} of=${u.rules} most=${1000} /></code>`,
-    ...changes ? [html`<span class="does"><button type="button" onClick=${() => edit(u.name)}>Edit</button>
-      ${u.name !== "default" && html`<${Sure} item=${u.name} label="Delete" ask=${`Delete the user ${shortText(u.name)}?`} yes="Yes"
-        busy=${state.busy} act=${() => remove(u.name)} />`}</span>`] : [],
+    ...changes ? [html`<span class="does"><button type="button" onClick=${() => open({user: u})}>Edit</button>
+      ${u.name !== "default" && html`<${Sure} item=${u.line} label="Delete" ask=${`Delete the user ${shortText(u.name)}?`} yes="Yes"
+        busy=${state.busy} act=${() => remove(u)} />`}</span>`] : [],
   ]
   return html`<${Fault} of=${error || state.error} />
     ${list instanceof Refused ? html`<${Fault} of=${list} />` : html`<${Table} caption="Users"
       heads=${["User", "State", "Password", "Rules", ...changes ? ["Actions"] : []]} ids=${users.map(u => u.name)} rows=${users.map(row)} />`}
-    ${changes && (edited === null ? html`<button type="button" class="main" onClick=${() => edit("")}>New user</button>`
-      : html`<${Change} key=${edited} user=${users.find(u => u.name === edited)} end=${end} />`)}
+    ${changes && (edited === null ? html`<button type="button" class="main" onClick=${() => open({})}>New user</button>`
+      : html`<${Change} key=${edited.user?.line} user=${edited.user} current=${users.find(u => u.name === edited.user?.name)}
+        reload=${reload} end=${() => open(null)} />`)}
     <h2>Usage on this node</h2>
     ${usage instanceof Refused ? html`<${Fault} of=${usage} />` : html`<${Table} caption="Usage" rows=${usageRows(usage)}
       heads=${["User", "Connections ", "Limit ", "Refused ", "Commands ", "Limit per second ", "Delayed ", "Total delay "]} />`}

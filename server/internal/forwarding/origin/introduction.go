@@ -23,6 +23,7 @@ type Introduction struct {
 	Limits     string // restrictions on scripts, in the format of rights.ReadLimits; empty if none
 	Importer   bool   // it imports data, which its node has permitted
 	Worker     bool   // it may drain a database that has reached its limit
+	Console    bool   // it is the web console, whose commands count in no statistics of keys
 	Shard      uint32 // the shard that must run the commands; 0 if the node knows of only one
 
 	LocalAddr string // to which the client has connected; empty if it is unknown, and then so are the fields below
@@ -48,6 +49,9 @@ func (x *Introduction) Encode() [][]byte {
 	}
 	if x.Worker {
 		words = append(words, []byte("worker"), encodeFlag(true))
+	}
+	if x.Console {
+		words = append(words, []byte("console"), encodeFlag(true))
 	}
 	if x.Shard != 0 {
 		words = append(words, []byte("shard"), strconv.AppendUint(nil, uint64(x.Shard), 10))
@@ -122,6 +126,8 @@ func (x *Introduction) setField(name, value string) bool {
 		x.Limits = value
 	case "worker":
 		x.Worker = value == "1"
+	case "console":
+		x.Console = value == "1"
 	case "importer":
 		x.Importer = value == "1"
 	}

@@ -169,15 +169,19 @@ func (svc *Settings) logInAllShards(ctx context.Context, d *metadata.Cluster) er
 // earlier settings. ctx should end after SettingsTimeout.
 func (svc *Settings) Configure(ctx context.Context, db int, s config.DatabaseSettings) error {
 	meta := svc.Node.Meta()
-	var v *metadata.View
-	_, err := meta.Latest(ctx) // a deposed leader would accept a change that has no effect on its own copy
+	v, err := meta.Latest(ctx) // a deposed leader would accept a change that has no effect on its own copy
 	if err == nil {
 		err = svc.syncOnce(ctx) // or the directives or the shards' settings could later undo the change
 	}
+	o := metadata.ConfigureDatabase{
+		DB: db, MaxBytes: s.MaxBytes, Policy: s.Policy, Redeliver: s.Redeliver, NoRedelivery: s.NoRedelivery, NoBackup: s.NoBackup,
+	}
+	if err == nil && s.Expected != nil {
+		o.Expected = &metadata.DatabaseConfig{DB: db, MaxBytes: s.Expected.MaxBytes, Policy: s.Expected.Policy}
+		err = v.Metadata.RequireLevel(metadata.ConditionsLevel, "the console's editor of databases")
+	}
 	if err == nil {
-		v, err = meta.Do(ctx, metadata.ConfigureDatabase{
-			DB: db, MaxBytes: s.MaxBytes, Policy: s.Policy, Redeliver: s.Redeliver, NoRedelivery: s.NoRedelivery, NoBackup: s.NoBackup,
-		})
+		v, err = meta.Do(ctx, o)
 	}
 	if err == nil {
 		err = svc.logInAllShards(ctx, v.Metadata)

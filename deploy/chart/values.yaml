@@ -198,7 +198,7 @@ podLabels: {}
 nodeSelector: {}
 tolerations: []
 affinity: {}
-# A pod waits for a machine without another pod, as long as there is one. With false, that is only a preference.
+# A pod strongly prefers a machine without another pod. With false, a machine's free resources can outweigh that.
 spreadOverMachines: true
 priorityClassName: ""
 extraArgs: []

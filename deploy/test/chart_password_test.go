@@ -3,6 +3,7 @@ package test
 import (
 	"strings"
 	"testing"
+	"text/template"
 
 	"helm.sh/helm/v4/pkg/chart/common"
 	helmutil "helm.sh/helm/v4/pkg/chart/common/util"
@@ -47,6 +48,40 @@ func TestChartKeepsAReleaseWithoutPassword(t *testing.T) {
 			if strings.Contains(text, "REQUIREPASS") || strings.Contains(text, "larder-auth") {
 				t.Errorf("%+v: %s sets a password", c, name)
 			}
+		}
+	}
+}
+
+func TestMaintenancePodNeedsNoPassword(t *testing.T) {
+	if m := render(t, "{cluster: {existingSecret: secret}, maintenance: {volumeOf: larder-2}}"); m.idle.Name != "larder-maintenance" {
+		t.Errorf("got the pod %q, want larder-maintenance", m.idle.Name)
+	}
+}
+
+// A Secret in a revision's manifest would get that revision's value again in a rollback.
+func TestGeneratedSecretsAreInNoRevision(t *testing.T) {
+	for existing, wantHooks := range map[string]int{"": 2, "larder-auth": 1, "larder-auth larder-cluster": 0} {
+		lookup := func(_, kind, _, name string) map[string]any {
+			switch {
+			case kind == "Secret" && name == "":
+				return map[string]any{"items": []any{}}
+			case kind == "Secret" && strings.Contains(existing, name):
+				return map[string]any{"data": map[string]any{"password": "YQ==", "cluster-secret": "Yg=="}}
+			}
+			return map[string]any{}
+		}
+		chart := loadChart(t)
+		all, err := helmutil.ToRenderValues(chart, nil, common.ReleaseOptions{Name: "larder", Namespace: "caches", IsInstall: true}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files, err := engine.Engine{CustomTemplateFuncs: template.FuncMap{"lookup": lookup}}.Render(chart, all)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text := files["larder/templates/config.yaml"]
+		if strings.Count(text, "kind: Secret") != wantHooks || strings.Count(text, "helm.sh/hook:") != wantHooks {
+			t.Errorf("beside %q: want %d Secrets, all of them hooks, in\n%s", existing, wantHooks, text)
 		}
 	}
 }

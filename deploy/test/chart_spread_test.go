@@ -1,27 +1,34 @@
 package test
 
 import (
+	"slices"
 	"testing"
 
-	"helm.sh/helm/v4/pkg/chart/common"
 	corev1 "k8s.io/api/core/v1"
 )
 
-func TestPodsGetMachinesOfTheirOwn(t *testing.T) {
-	for _, c := range []struct {
-		values, version string
-		want            corev1.UnsatisfiableConstraintAction
-	}{
-		{"", "v1.34.0", corev1.DoNotSchedule},
-		{"spreadOverMachines: false", "v1.34.0", corev1.ScheduleAnyway},
-		{"", "v1.25.0", corev1.ScheduleAnyway},
+// A required spread would leave a pod Pending whose volume cannot reach the emptiest machine.
+func TestPodsPreferMachinesOfTheirOwn(t *testing.T) {
+	const ownTerm = "affinity: {podAntiAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 1, podAffinityTerm: {topologyKey: rack}}]}}"
+	for values, want := range map[string][]string{
+		"":                          {corev1.LabelHostname},
+		"spreadOverMachines: false": nil,
+		ownTerm:                     {"rack", corev1.LabelHostname},
 	} {
-		kubernetes := common.DefaultCapabilities.Copy()
-		kubernetes.KubeVersion.Version = c.version
-		constraints := renderFor(t, c.values, kubernetes).nodes.Spec.Template.Spec.TopologySpreadConstraints
-		zones, machines := constraints[0], constraints[1]
-		if zones.WhenUnsatisfiable != corev1.ScheduleAnyway || machines.WhenUnsatisfiable != c.want {
-			t.Errorf("%q on %s: got %v, want %s for machines only", c.values, c.version, constraints, c.want)
+		pod := render(t, values).nodes.Spec.Template.Spec
+		var got []string
+		if pod.Affinity != nil {
+			for _, term := range pod.Affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution {
+				got = append(got, term.PodAffinityTerm.TopologyKey)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%q: the pods avoid each other by %v, want %v", values, got, want)
+		}
+		for _, c := range pod.TopologySpreadConstraints {
+			if c.WhenUnsatisfiable != corev1.ScheduleAnyway {
+				t.Errorf("%q: the spread by %s is required", values, c.TopologyKey)
+			}
 		}
 	}
 }

@@ -47,7 +47,8 @@ the clients do not know it.
 {{- $generated }}
 {{- else if .Release.IsInstall }}
 {{- /* Without access to the cluster, as in Argo CD, every rendering looks like an installation, and would change the password. */}}
-{{- if and .Values.cluster.existingSecret (not (lookup "v1" "Secret" .Release.Namespace .Values.cluster.existingSecret)) }}
+{{- /* The pod for maintenance is rendered alone, and needs none. */}}
+{{- if and .Values.cluster.existingSecret (not .Values.maintenance.volumeOf) (not (lookup "v1" "Secret" .Release.Namespace .Values.cluster.existingSecret)) }}
 {{- fail "cluster.existingSecret is not visible, so a generated password could not be kept: set auth.existingSecret, or auth.none=true to run without a password" }}
 {{- end }}
 {{- $generated }}

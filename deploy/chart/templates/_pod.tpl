@@ -32,3 +32,18 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 {{- end }}
+
+{{- /*
+The nodes' affinity. The spread over machines is only a preference, though the strongest: a requirement would also count machines
+that a pod's volume cannot reach, and leave the pod Pending.
+*/}}
+{{- define "larder.affinity" -}}
+{{- $affinity := deepCopy (.Values.affinity | default dict) }}
+{{- if .Values.spreadOverMachines }}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "larder.selector" . | fromYaml)) }}
+{{- $apart := $affinity.podAntiAffinity | default dict }}
+{{- $preferred := append ($apart.preferredDuringSchedulingIgnoredDuringExecution | default list) (dict "weight" 100 "podAffinityTerm" $term) }}
+{{- $_ := set $affinity "podAntiAffinity" (set $apart "preferredDuringSchedulingIgnoredDuringExecution" $preferred) }}
+{{- end }}
+{{- toYaml $affinity }}
+{{- end }}

@@ -26,30 +26,8 @@ data:
   {{ $name }}-{{ . }}.conf: cluster-expect {{ int $.Values.replicas }}
   {{- end }}
 {{- if not .Values.cluster.existingSecret }}
----
-{{- $name = printf "%s-cluster" $name }}
-{{- $old := lookup "v1" "Secret" .Release.Namespace $name }}
-apiVersion: v1
-kind: Secret
-metadata:
-  name: {{ $name }}
-  labels: {{- include "larder.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/resource-policy: keep
-data:
-  {{ .Values.cluster.key }}: {{ dig "data" .Values.cluster.key (randAlphaNum 40 | b64enc) ($old | default dict) }}
+{{- include "larder.generatedSecret" (list . (printf "%s-cluster" $name) .Values.cluster.key) }}
 {{- end }}
 {{- if and (not .Values.auth.existingSecret) (include "larder.authSecret" .) }}
----
-{{- $name = include "larder.authSecret" . }}
-{{- $old := lookup "v1" "Secret" .Release.Namespace $name }}
-apiVersion: v1
-kind: Secret
-metadata:
-  name: {{ $name }}
-  labels: {{- include "larder.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/resource-policy: keep
-data:
-  {{ .Values.auth.key }}: {{ dig "data" .Values.auth.key (randAlphaNum 40 | b64enc) ($old | default dict) }}
+{{- include "larder.generatedSecret" (list . (include "larder.authSecret" .) .Values.auth.key) }}
 {{- end }}

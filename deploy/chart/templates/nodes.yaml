@@ -29,20 +29,14 @@ spec:
       automountServiceAccountToken: {{ or .Values.safeStop.enabled .Values.jwt.useServiceAccount }}
       terminationGracePeriodSeconds: {{ add 300 (ternary (int .Values.safeStop.timeoutSeconds) 0 .Values.safeStop.enabled) }}
       {{- include "larder.podSettings" . | nindent 6 }}
-      {{- with .Values.affinity }}
+      {{- with include "larder.affinity" . | fromYaml }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       topologySpreadConstraints:
         {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
         - maxSkew: 1
           topologyKey: {{ . }}
-          {{- /* Before 1.26, machines with taints would count as places for pods. */}}
-          {{- if and (eq . "kubernetes.io/hostname") $.Values.spreadOverMachines (semverCompare ">=1.26.0-0" $.Capabilities.KubeVersion.Version) }}
-          whenUnsatisfiable: DoNotSchedule
-          nodeTaintsPolicy: Honor
-          {{- else }}
           whenUnsatisfiable: ScheduleAnyway
-          {{- end }}
           labelSelector:
             matchLabels: {{- include "larder.selector" $ | nindent 14 }}
         {{- end }}

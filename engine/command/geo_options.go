@@ -4,6 +4,8 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
+	"github.com/larder-db/larder/engine/value/geo"
+	"strconv"
 )
 
 // parse parses the arguments of a search in z. On failure it writes the error and returns false. If z is empty, a
@@ -83,11 +85,15 @@ func (q *geoQuery) parseOption(z *collection.ZSet, args [][]byte, w reply.Writer
 	return used
 }
 
-// parseSearchOption parses one of the GEOSEARCH options FROMMEMBER, FROMLONLAT, BYRADIUS and BYBOX, and returns the
-// number of arguments consumed.
+// parseSearchOption parses one of the GEOSEARCH options FROMMEMBER, FROMLONLAT, BYRADIUS, BYBOX and BYPOLYGON, and returns
+// the number of arguments consumed.
 func (q *geoQuery) parseSearchOption(z *collection.ZSet, args [][]byte, w reply.Writer) (used int, ok bool) {
 	word, left := args[0], len(args)-1
 	switch {
+	case q.vertices > 0: // a polygon excludes all the others
+	case isWord(word, "BYPOLYGON") && left >= 2 && q.acceptsPolygons && !q.hasCentre() && !q.circle && !q.box:
+		ok = q.parsePolygon(w, args[1:])
+		return 2 + 2*q.vertices, ok
 	case isWord(word, "FROMMEMBER") && left >= 1 && !q.fromPoint:
 		q.fromMember = true
 		return 2, z.Len() == 0 || q.setCentreToMember(z, args[1], w)
@@ -106,6 +112,8 @@ func (q *geoQuery) parseSearchOption(z *collection.ZSet, args [][]byte, w reply.
 	return 0, false
 }
 
+func (q *geoQuery) hasCentre() bool { return q.fromMember || q.fromPoint }
+
 // validate returns the error for missing or incompatible options, or "". name is the command name.
 func (q *geoQuery) validate(name []byte) string {
 	switch {
@@ -115,9 +123,9 @@ func (q *geoQuery) validate(name []byte) string {
 			subject = "GEOSEARCHSTORE"
 		}
 		return "ERR " + subject + " is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
-	case q.search && !q.fromMember && !q.fromPoint:
+	case q.search && !q.hasCentre() && q.vertices == 0:
 		return "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for " + string(name)
-	case q.search && !q.circle && !q.box:
+	case q.search && !q.circle && !q.box && q.vertices == 0:
 		return "ERR exactly one of BYRADIUS and BYBOX can be specified for " + string(name)
 	case q.any && q.count == 0:
 		return "ERR the ANY argument requires COUNT argument"
@@ -178,5 +186,32 @@ func (q *geoQuery) parseBox(w reply.Writer, args [][]byte) (ok bool) {
 		return false
 	}
 	q.shape.Width, q.shape.Height = width*q.unit, height*q.unit
+	return true
+}
+
+// maxVertices limits a polygon, because each member near it is tested against all its edges.
+const maxVertices = 10_000
+
+// parsePolygon parses the number of vertices, and their longitudes and latitudes. Distances are then in metres.
+func (q *geoQuery) parsePolygon(w reply.Writer, args [][]byte) bool {
+	count, ok := value.ParseInt(args[0])
+	switch {
+	case !ok:
+		w.Error("ERR invalid number of vertices")
+		return false
+	case count < 3 || count > int64(len(args)-1)/2:
+		w.Error("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices")
+		return false
+	case count > maxVertices:
+		w.Error("ERR GEOSEARCH BYPOLYGON must have at most " + strconv.Itoa(maxVertices) + " vertices")
+		return false
+	}
+	vertices := make([]geo.Point, count)
+	for i := range vertices {
+		if vertices[i], ok = pointArgs(w, args[1+2*i:]); !ok {
+			return false
+		}
+	}
+	q.shape, q.unit, q.vertices = geo.Polygon(vertices), 1, len(vertices)
 	return true
 }

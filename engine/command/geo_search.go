@@ -49,12 +49,12 @@ var geoSearchCommands = []Command{
 	},
 	{
 		Name: "GEOSEARCH", Arity: -7, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: geoSearch,
-		Group: "geo", Since: "6.2.0", Summary: "Returns the members of a geospatial index that lie within a circle or box.",
+		Group: "geo", Since: "6.2.0", Summary: "Returns the members of a geospatial index that lie within a circle, box or polygon.",
 		Syntax: "key " + geoShape + " [WITHCOORD] [WITHDIST] [WITHHASH]", Complexity: geoComplexity,
 	},
 	{
 		Name: "GEOSEARCHSTORE", Arity: -8, Flags: Write | DenyOOM, Grows: GrowsByKeys, Keys: twoKeys(OW|Update, RO|Access), Do: geoSearchStore,
-		Group: "geo", Since: "6.2.0", Summary: "Stores the members of a geospatial index that lie within a circle or box.",
+		Group: "geo", Since: "6.2.0", Summary: "Stores the members of a geospatial index that lie within a circle, box or polygon.",
 		Syntax: "destination source " + geoShape + " [STOREDIST]", Complexity: geoComplexity,
 	},
 }
@@ -116,6 +116,8 @@ type geoQuery struct {
 	destination                        []byte
 	storeDist                          bool
 	fromMember, fromPoint, circle, box bool
+	acceptsPolygons                    bool
+	vertices                           int // of the polygon; 0 for other shapes
 }
 
 // geoMatch is a member that lies within the search area.
@@ -131,7 +133,7 @@ func runGeoSearch(tx *keyspace.Tx, args [][]byte, f geoVariant, w reply.Writer) 
 		return
 	}
 	z := tx.ZSet(tx.DB(), args[f.sourcePos])
-	q := geoQuery{geoVariant: f}
+	q := geoQuery{geoVariant: f, acceptsPolygons: tx.Level() >= levelGeoPolygons}
 	if !q.parse(z, args, w) {
 		return
 	}
@@ -176,6 +178,12 @@ func (q *geoQuery) find(tx *keyspace.Tx, z *collection.ZSet) *scratch.List {
 			if score >= r.To {
 				break
 			}
+			if q.vertices > 0 {
+				tx.StriveFor(q.vertices / verticesPerElement)
+				if tx.Exhausted() {
+					return list
+				}
+			}
 			distance, within := filter.Distance(geo.At(score))
 			if !within {
 				continue
@@ -200,6 +208,9 @@ func (q *geoQuery) find(tx *keyspace.Tx, z *collection.ZSet) *scratch.List {
 	}
 	return list
 }
+
+// verticesPerElement is the number of a polygon's edges that are tested in the time of one distance.
+const verticesPerElement = 64
 
 // maxShortlist is the largest COUNT for which a sorted search keeps a shortlist. An insertion takes time in proportion to it.
 const maxShortlist = 256

@@ -98,4 +98,6 @@ const (
 	// ConfirmedPopsLevel: a blocking pop with keyspace.Ticket.AtMostOnce confirms its client's previous one, and marks a queue. A
 	// forwarded write confirms its client's pops.
 	ConfirmedPopsLevel = 15
+	// levelGeoPolygons: GEOSEARCH and GEOSEARCHSTORE accept BYPOLYGON.
+	levelGeoPolygons = 15
 )

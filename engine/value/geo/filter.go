@@ -18,7 +18,7 @@ func (s *Shape) Filter() Filter {
 	f := Filter{shape: *s, cosLatitude: cosine(float64(s.Centre.Latitude * radian)), maxHaversine: math.Inf(1)}
 	if s.Box {
 		f.maxEastHaversine = haversineAbove(s.Width / 2)
-	} else {
+	} else if s.polygon == nil {
 		f.Narrow(s.Radius)
 	}
 	return f
@@ -37,6 +37,7 @@ func (f *Filter) Distance(p Point) (metres float64, within bool) {
 	switch {
 	case float64(u*u)+float64(f.cosLatitude*cos*v*v) > f.maxHaversine:
 		return 0, false
+	case s.polygon != nil:
 	case !s.Box:
 		metres = distanceFrom(s.Centre, f.cosLatitude, p)
 		return metres, metres <= s.Radius

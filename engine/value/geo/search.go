@@ -2,7 +2,7 @@ package geo
 
 import "math"
 
-// Shape is the area of a search: a circle or an axis-aligned box around Centre.
+// Shape is the area of a search: a circle, an axis-aligned box or a Polygon around Centre.
 type Shape struct {
 	Centre Point
 	// Radius is the radius of the circle, in metres.
@@ -10,6 +10,8 @@ type Shape struct {
 	// Box selects a box of Width by Height metres instead of a circle.
 	Box           bool
 	Width, Height float64
+
+	polygon *polygon // nil for the other shapes; Radius then reaches the corners of its bounding box
 }
 
 // Range is the half-open range of scores [From, To).
@@ -23,6 +25,12 @@ const (
 // Distance returns the distance of p from the centre in metres, and reports whether p is within the shape. The distance is
 // meaningful only if it is.
 func (s *Shape) Distance(p Point) (metres float64, within bool) {
+	if s.polygon != nil {
+		if !s.polygon.contains(p) {
+			return 0, false
+		}
+		return Distance(s.Centre, p), true
+	}
 	if !s.Box {
 		metres = Distance(s.Centre, p)
 		return metres, metres <= s.Radius
@@ -35,6 +43,9 @@ func (s *Shape) Distance(p Point) (metres float64, within bool) {
 
 // bounds returns the shape's bounding box. The range of longitudes is computed at the edge nearer to the pole, where it is widest.
 func (s *Shape) bounds() (a area) {
+	if s.polygon != nil {
+		return s.polygon.bounds
+	}
 	height, width := s.Radius, s.Radius
 	if s.Box {
 		height, width = s.Height/2, s.Width/2
@@ -83,7 +94,10 @@ func (s *Shape) Ranges() (list []Range) {
 	if depth > 1 && s.exceedsNeighbours(bounds, depth) {
 		depth--
 	}
-	middle := scoreGrid.cell(s.Centre, depth)
+	for s.polygon != nil && depth > 1 && s.exceedsNeighbours(bounds, depth) { // its centre may be far from the middle
+		depth--
+	}
+	middle := s.middleCell(depth)
 	middleArea := scoreGrid.area(middle, depth)
 	last := middle
 	for _, offset := range neighbourOffsets {
@@ -102,9 +116,18 @@ func (s *Shape) Ranges() (list []Range) {
 	return list
 }
 
+// middleCell returns the cell that contains the centre. That of a polygon may be off the map, and then yields the nearest cell.
+func (s *Shape) middleCell(depth int) uint64 {
+	const margin = 1e-9 // less than a cell
+	if s.polygon == nil {
+		return scoreGrid.cell(s.Centre, depth)
+	}
+	return scoreGrid.cell(Point{clamp(s.Centre.Longitude, MaxLongitude-margin), clamp(s.Centre.Latitude, MaxLatitude-margin)}, depth)
+}
+
 // exceedsNeighbours reports whether bounds extends beyond the neighbours of the cell that contains the centre.
 func (s *Shape) exceedsNeighbours(bounds area, depth int) bool {
-	middle := scoreGrid.cell(s.Centre, depth)
+	middle := s.middleCell(depth)
 	at := func(east, north int) area { return scoreGrid.area(neighbour(middle, depth, east, north), depth) }
 	return at(0, 1).north < bounds.north || at(0, -1).south > bounds.south || at(1, 0).east < bounds.east || at(-1, 0).west > bounds.west
 }

@@ -86,3 +86,21 @@ func arcsine(y float64) float64 {
 	}
 	return x
 }
+
+// hypotenuse returns the length of the vector (x, y).
+func hypotenuse(x, y float64) float64 { return math.Sqrt(float64(x*x) + float64(y*y)) }
+
+// arctangent returns the angle of the vector (x, y), in [-π, π].
+func arctangent(y, x float64) (angle float64) {
+	switch length := hypotenuse(x, y); {
+	case length == 0:
+	case math.Abs(y) <= math.Abs(x):
+		angle = arcsine(math.Abs(y) / length)
+	default: // the arcsine loses digits near 1
+		angle = math.Pi/2 - arcsine(math.Abs(x)/length)
+	}
+	if x < 0 {
+		angle = math.Pi - angle
+	}
+	return math.Copysign(angle, y)
+}

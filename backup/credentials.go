@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -32,11 +33,32 @@ func findCredentials() (*credentials.Credentials, error) {
 		}
 		return credentials.New(&fallbackProvider{Provider: service}), nil
 	}
-	file := credentials.New(&fallbackProvider{Provider: &credentials.FileAWSCredentials{}})
+	file := credentials.New(&fallbackProvider{Provider: &sharedFiles{}})
 	if _, err := file.GetWithContext(nil); err != nil {
 		return nil, errors.Join(ErrCredentials, err)
 	}
 	return file, nil
+}
+
+// sharedFiles provides the credentials in AWS's configuration and credentials files. If the two cannot be used together, it reads
+// the credentials file alone: the configuration file may be in the home directory of the user who has started the server.
+type sharedFiles struct{ credentials.FileAWSCredentials }
+
+// RetrieveWithCredContext implements credentials.Provider.
+func (s *sharedFiles) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	s.Filename = ""
+	found, err := s.FileAWSCredentials.RetrieveWithCredContext(cc)
+	if err == nil {
+		return found, nil
+	}
+	s.Filename = os.Getenv("AWS_SHARED_CREDENTIALS_FILE")
+	if home, err := os.UserHomeDir(); s.Filename == "" && err == nil {
+		s.Filename = filepath.Join(home, ".aws", "credentials")
+	}
+	if alone, err := s.FileAWSCredentials.RetrieveWithCredContext(cc); err == nil {
+		return alone, nil
+	}
+	return found, err
 }
 
 // fallbackProvider wraps a provider of rotating credentials. If a refresh fails, for example while the file is being

@@ -33,14 +33,22 @@ func startKeyCheckingStore(t *testing.T) (key *atomic.Value, location string) {
 	return key, "s3://bucket?region=us-east-1&path-style=yes&endpoint=" + url.QueryEscape(server.URL)
 }
 
+// clearCredentials hides all sources of credentials that the machine may have, so that a test reaches only its own servers.
+func clearCredentials(t *testing.T) {
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+		}
+	}
+	t.Setenv("HOME", t.TempDir())
+}
+
 func put(b backup.Bucket) error { return b.Put(context.Background(), "name", []byte("data"), false) }
 
 // TestS3ReloadsCredentialsFile checks that a replaced credentials file takes effect, and that the last credentials are used while the
 // file is missing.
 func TestS3ReloadsCredentialsFile(t *testing.T) {
-	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_ACCESS_KEY", "AWS_SECRET_ACCESS_KEY", "AWS_SECRET_KEY", "AWS_PROFILE", "AWS_WEB_IDENTITY_TOKEN_FILE"} {
-		t.Setenv(name, "")
-	}
+	clearCredentials(t)
 	file := filepath.Join(t.TempDir(), "credentials")
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
 	key, location := startKeyCheckingStore(t)
@@ -89,9 +97,9 @@ func TestS3RefreshesWebIdentityCredentials(t *testing.T) {
 			`</AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`, r.FormValue("WebIdentityToken"))
 	}))
 	defer sts.Close()
+	clearCredentials(t)
 	token := filepath.Join(t.TempDir(), "token")
 	for name, value := range map[string]string{
-		"AWS_ACCESS_KEY_ID": "", "AWS_ACCESS_KEY": "", "AWS_SECRET_ACCESS_KEY": "", "AWS_SECRET_KEY": "",
 		"AWS_WEB_IDENTITY_TOKEN_FILE": token, "AWS_ROLE_ARN": "role", "AWS_ENDPOINT_URL_STS": sts.URL,
 	} {
 		t.Setenv(name, value)
@@ -105,5 +113,19 @@ func TestS3RefreshesWebIdentityCredentials(t *testing.T) {
 		if err := put(b); err != nil {
 			t.Errorf("with the %s token: %v", name, err)
 		}
+	}
+}
+
+func TestUnusableAWSConfigDoesNotHideTheCredentialsFile(t *testing.T) {
+	clearCredentials(t)
+	file := filepath.Join(t.TempDir(), "credentials")
+	if err := os.WriteFile(file, []byte("[default]\naws_access_key_id = first\naws_secret_access_key = secret\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
+	t.Setenv("AWS_CONFIG_FILE", t.TempDir()) // not even root can read a directory as a file
+	_, location := startKeyCheckingStore(t)
+	if err := put(openBucket(t, location)); err != nil {
+		t.Error(err)
 	}
 }

@@ -21,6 +21,7 @@
 //	<cluster>/replaced-by/<cluster>                 a standby that has been promoted in its place (replaced.go)
 //	<cluster>/predecessor                           the cluster from which this one was restored (lineage.go)
 //	<cluster>/origin.json                           the same, with the position of each shard (lineage.go)
+//	<cluster>/fork                                  the predecessor's last claim when this cluster began as its copy (lineage.go)
 //
 // <cluster> is the cluster ID, 40 hexadecimal digits. A backup's name is its start time and four random hexadecimal
 // digits, such as 20261218T033657Z-7f3a. The parts of a shard, concatenated, form one stream in the format of package

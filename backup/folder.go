@@ -28,6 +28,7 @@ type Folder struct {
 	syncedDirs  map[string]bool // directories whose entries in their parents are known to be durable
 	stuck       *atomic.Int32   // abandoned operations (folder_timeout.go); nil if operations are never abandoned
 	pace        func(bytes int) // or nil
+	hadMarker   atomic.Bool     // the directory has been seen to be a backup location
 }
 
 // OpenFolder returns a bucket for dir. The directory is created when the first object is stored.
@@ -44,6 +45,9 @@ func (f *Folder) path(name string) string { return f.fs.PathJoin(f.dir, name) }
 // put is Put without a timeout.
 func (f *Folder) put(ctx context.Context, name string, data []byte, ifAbsent bool) error {
 	if err := errors.Join(CheckName(name), ctx.Err()); err != nil {
+		return err
+	}
+	if err := f.checkPresent(); err != nil {
 		return err
 	}
 	f.mu.Lock()
@@ -67,7 +71,34 @@ func (f *Folder) put(ctx context.Context, name string, data []byte, ifAbsent boo
 	if err != nil {
 		return errors.Join(fmt.Errorf("store %s: %w", f.path(name), err), f.removeFile(tmpPath))
 	}
+	f.noteObject(name)
 	return fsutil.SyncDir(f.fs.OpenDir, f.fs.PathDir(f.path(name)))
+}
+
+// noteObject records that an object exists.
+func (f *Folder) noteObject(name string) {
+	if name == markerName {
+		f.hadMarker.Store(true)
+	}
+}
+
+// checkPresent returns ErrVanished if the directory was a backup location, and is now missing or empty. A write would then end up
+// below the mount point of its file system.
+func (f *Folder) checkPresent() error {
+	if !f.hadMarker.Load() {
+		return nil
+	}
+	if _, err := f.fs.Stat(f.path(markerName)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	names, err := f.fs.List(f.dir) // the marker is optional
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if !slices.ContainsFunc(names, clusterIDPattern.MatchString) {
+		return Vanished(f)
+	}
+	return nil
 }
 
 // publish gives a temporary file its final name. With ifAbsent it uses a hard link, which unlike a rename fails if the
@@ -170,6 +201,7 @@ func (f *Folder) get(ctx context.Context, name string) ([]byte, error) {
 	if _, err := io.ReadFull(from, data); err != nil {
 		return nil, fmt.Errorf("read %s: %w", f.path(name), err)
 	}
+	f.noteObject(name)
 	return data, nil
 }
 

@@ -19,6 +19,7 @@ import (
 //
 //	<cluster>/predecessor    40 hexadecimal digits
 //	<cluster>/origin.json    a cluster.Origin, if the shards have left the predecessor's logs before their ends
+//	<cluster>/fork           the name of the predecessor's newest claim, if the cluster began as a copy of its data directory
 //
 // A successor replaces its predecessor if it has a complete backup, and the predecessor had stopped by then. Otherwise
 // the two ran side by side, as after a trial restore, and only an operator knows which one matters.
@@ -26,6 +27,7 @@ import (
 const (
 	predecessorName = "predecessor"
 	originName      = "origin.json"
+	forkName        = "fork"
 )
 
 // overlapTolerance is how long a predecessor may seem to have outlived its successor's first backup, because of clock skew.
@@ -50,6 +52,11 @@ func (p *Location) PutOrigin(ctx context.Context, clusterID string, o metadata.O
 	return p.PutPredecessor(ctx, clusterID, o.Cluster)
 }
 
+// PutFork records the predecessor's NewestClaim at the time when a copy of its data directory became a cluster of its own.
+func (p *Location) PutFork(ctx context.Context, clusterID, claim string) error {
+	return p.bucket.put(ctx, path.Join(clusterID, forkName), []byte(claim))
+}
+
 // readOrigin returns what PutOrigin has recorded, or the zero value.
 func (p *Location) readOrigin(ctx context.Context, clusterID string) (o metadata.Origin, err error) {
 	name := path.Join(clusterID, originName)
@@ -67,6 +74,7 @@ func (p *Location) readOrigin(ctx context.Context, clusterID string) (o metadata
 
 // clusterRecord summarizes one cluster's objects at a location.
 type clusterRecord struct {
+	id          string
 	predecessor string    // "" if none is recorded
 	first, last time.Time // of its complete backups; zero if it has none
 	backups     []*Backup
@@ -105,7 +113,7 @@ func (p *Location) loadLineage(ctx context.Context) (lineage, error) {
 		if err != nil {
 			return nil, err
 		}
-		r := &clusterRecord{predecessor: predecessor, backups: backups}
+		r := &clusterRecord{id: id, predecessor: predecessor, backups: backups}
 		for _, b := range backups {
 			// A damaged backup counts: to fail on it is better than to restore the predecessor's older data.
 			if errors.Is(b.Fault, ErrUnfinished) {

@@ -23,6 +23,9 @@ func (p *Location) outlived(ctx context.Context, clusterID string, r, successor 
 	if err != nil || len(claims) == 0 {
 		return false, err
 	}
+	if isRenewed, err := p.isRenewedSinceFork(ctx, claims, successor.id); isRenewed || err != nil {
+		return isRenewed, err
+	}
 	isOriginal, err := p.isOriginal(ctx, r, successor)
 	if err != nil {
 		return false, err
@@ -50,6 +53,17 @@ func (p *Location) outlived(ctx context.Context, clusterID string, r, successor 
 	}
 	points, err := p.completeTimes(ctx, clusterID, limit.UnixMilli(), maxRestorePointTime, 1)
 	return len(points) > 0, err
+}
+
+// isRenewedSinceFork reports whether one of a cluster's claims was stored after a successor had begun as its copy. That needs no clock,
+// and so no tolerance.
+func (p *Location) isRenewedSinceFork(ctx context.Context, claims []Object, successorID string) (bool, error) {
+	text, err := p.bucket.get(ctx, path.Join(successorID, forkName), nil)
+	if resultOf(err) == objectAbsent {
+		return false, nil
+	}
+	fork := string(text)
+	return slices.ContainsFunc(claims, func(o Object) bool { return path.Dir(o.Name) == path.Dir(fork) && o.Name > fork }), err
 }
 
 // isOriginal reports whether the backups before and after a cluster's last claims have their original modification times. An

@@ -45,9 +45,19 @@ type marker struct {
 // Errors from opening a location or selecting a backup.
 var (
 	ErrNoLocation = errors.New("it holds no Larder backups")
+	ErrMarker     = errors.New(markerName + " is damaged") // always together with ErrNoLocation
 	ErrNoBackup   = errors.New("there is no such backup")
 	ErrClusters   = errors.New("has backups of several clusters")
 )
+
+// ErrVanished means that a location has lost all its objects since it was written.
+var ErrVanished = errors.New("the backups that were stored there have vanished")
+
+// Vanished returns ErrVanished for a bucket, with the remedy.
+func Vanished(b Bucket) error {
+	return fmt.Errorf("%s: %w: mount its file system. If they were deleted on purpose, begin again with larder backup now --to LOCATION",
+		b.Describe(), ErrVanished)
+}
 
 // Open opens an existing backup location for reading. The error wraps ErrNoLocation if the bucket is not a backup
 // location, and ErrNewer if its format is unknown. Call Unlock to read encrypted objects.
@@ -74,7 +84,7 @@ func open(ctx context.Context, b Bucket, pause time.Duration) (*Location, error)
 	}
 	var m marker
 	if err := json.Unmarshal(text, &m); err != nil || m.Format < 1 {
-		return nil, fmt.Errorf("%s: %s is damaged; it should contain %s: %w", b.Describe(), markerName, markerText(), errors.Join(err, ErrNoLocation))
+		return nil, fmt.Errorf("%s: %w; it should contain %s: %w", b.Describe(), ErrMarker, markerText(), errors.Join(err, ErrNoLocation))
 	}
 	if m.Format > locationFormat {
 		return nil, fmt.Errorf("%s: %w: its backups have format %d, but this release supports format %d", b.Describe(), ErrNewer, m.Format, locationFormat)

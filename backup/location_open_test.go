@@ -2,6 +2,7 @@ package backup_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -54,5 +55,27 @@ func TestCreateIgnoresLostAndFound(t *testing.T) {
 	}
 	if _, err := backup.Create(t.Context(), backup.OpenFolder(vfs.Default, dir), nil); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestFolderIsNotRecreatedBelowItsMountPoint(t *testing.T) {
+	for _, isMountPoint := range []bool{false, true} {
+		dir := filepath.Join(t.TempDir(), "share")
+		b := backup.OpenFolder(vfs.Default, dir)
+		_, err := backup.Create(t.Context(), b, nil)
+		err = errors.Join(err, os.Rename(dir, dir+"-unmounted"))
+		if isMountPoint {
+			err = errors.Join(err, os.Mkdir(dir, 0o700))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = put(b)
+		if left, _ := os.ReadDir(dir); !errors.Is(err, backup.ErrVanished) || len(left) > 0 {
+			t.Errorf("got the error %v and the files %v, want ErrVanished and none", err, left)
+		}
+		if err := errors.Join(os.RemoveAll(dir), os.Rename(dir+"-unmounted", dir), put(b)); err != nil {
+			t.Errorf("after the mount: %v", err)
+		}
 	}
 }

@@ -137,8 +137,7 @@ func TestInvalidS3LocationIsRejected(t *testing.T) {
 		!strings.Contains(err.Error(), "bucket") {
 		t.Errorf("a missing bucket: %v", err)
 	}
-	t.Setenv("AWS_ACCESS_KEY_ID", "")
-	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", t.TempDir()+"/none")
+	clearCredentials(t)
 	if _, err := backup.At(good, rand.Uint64); !errors.Is(err, backup.ErrCredentials) {
 		t.Errorf("without credentials: %v", err)
 	}

@@ -30,6 +30,9 @@ func DatedToken(now time.Time, random string) string {
 	return now.UTC().Format(clockLayout) + " " + random
 }
 
+// Date returns the time that was passed to DatedToken.
+func (c Claim) Date() (date time.Time, ok bool) { return parseTokenDate(c.Token) }
+
 // parseTokenDate returns the time that was passed to DatedToken.
 func parseTokenDate(token string) (date time.Time, ok bool) {
 	text, _, _ := strings.Cut(token, " ")
@@ -69,6 +72,18 @@ func (p *Location) CheckClaim(ctx context.Context, clusterID, nodeID string, own
 		}
 	}
 	return fmt.Errorf("%s: %w", p.bucket.Describe(), ErrOtherWriter)
+}
+
+// NewestClaim returns the object name of a node's last claim, or "" if it has none.
+func (p *Location) NewestClaim(ctx context.Context, clusterID, nodeID string) (name string, err error) {
+	err = p.bucket.scan(ctx, claimDir(clusterID, nodeID), "", func(o Object) bool {
+		name = o.Name
+		return true
+	})
+	if err != nil {
+		return "", err
+	}
+	return name, nil
 }
 
 // PutClaim stores a claim and deletes its predecessor. It returns ErrOtherWriter if a copy stored that sequence number

@@ -23,42 +23,49 @@ const claimTimeout = time.Second
 
 var errNotAlone = errors.New("the cluster has other nodes")
 
-// leaveOtherHistory gives the only node of a cluster a new cluster ID if a copy of its data directory has written to backup-to.
+// leaveOtherHistory gives the only node of a cluster a new cluster ID if a copy of its data directory has written to backup-to, or if
+// the directory was copied from a running node.
 func leaveOtherHistory(ctx context.Context, c *config.Config, o node.Options, log *slog.Logger) error {
-	id, known, err := datadir.LoadIdentity(c.Load().Dir)
+	v := c.Load()
+	id, known, err := datadir.LoadIdentity(v.Dir)
 	isMember := err == nil && known && id.Cluster != "" && id.Restoring == "" && !id.Recovering // opening the node reports the others
-	if !isMember || !hasLostClaim(ctx, c.Load(), id, o) {
+	if !isMember {
+		return nil
+	}
+	stopped := archiver.StoppedNode{Dir: v.Dir, Cluster: id.Cluster, Node: id.Node, IsCopy: o.Files == nil && datadir.IsCopy(v.Dir)}
+	fork, found := findFork(ctx, v.Backup.To, stopped, o)
+	if !found {
 		return nil
 	}
 	err = Recover(ctx, c, RecoverOptions{AcceptLoss: true, Clone: true, Out: io.Discard, Files: o.Files, onlyAlone: true}, log)
 	if errors.Is(err, errNotAlone) {
 		return nil
 	}
+	if err == nil {
+		err = stopped.SaveFork(fork)
+	}
 	if err != nil {
-		return fmt.Errorf("a copy of this data directory has written to backup-to, and the node cannot take a new cluster ID: %w", err)
+		return fmt.Errorf("another copy of this data directory uses backup-to, and the node cannot take a new cluster ID: %w", err)
 	}
 	log.Warn("the data directory is a copy or has been rolled back: it continues under a new cluster ID, and backup-to keeps the other history",
 		"event", "recovery", "previous_cluster", id.Cluster)
 	return nil
 }
 
-// hasLostClaim reports whether backup-to shows within claimTimeout that a copy has written there.
-func hasLostClaim(ctx context.Context, v *config.Values, id datadir.Identity, o node.Options) bool {
-	if v.Backup.To == "" {
-		return false
+// findFork calls archiver.StoppedNode.FindFork for backup-to, and waits for at most claimTimeout.
+func findFork(ctx context.Context, to string, n archiver.StoppedNode, o node.Options) (fork string, found bool) {
+	if to == "" {
+		return "", false
 	}
 	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), claimTimeout)
 	defer cancel()
-	bucket, err := node.OpenBucket(v.Backup.To)
+	bucket, err := node.OpenBucket(to)
 	if err != nil {
-		return false
+		return n.FindFork(ctx, nil, to)
 	}
 	if o.WrapBucket != nil {
 		bucket = o.WrapBucket(bucket)
 	}
-	location, err := backup.Open(ctx, backup.Patient(bucket))
-	if err == nil {
-		err = archiver.CheckClaim(ctx, location, v.Dir, id.Cluster, id.Node)
-	}
-	return errors.Is(err, backup.ErrOtherWriter)
+	location, _ := backup.Open(ctx, backup.Patient(bucket)) // the running node reports the error
+	return n.FindFork(ctx, location, to)
 }

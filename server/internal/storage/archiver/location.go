@@ -31,7 +31,8 @@ var errNoBucket = errors.New("invalid backup location")
 
 // isUnusableLocation reports whether an error from Location is permanent until an operator intervenes.
 func isUnusableLocation(err error) bool {
-	return errors.Is(err, errNoBucket) || errors.Is(err, backup.ErrNoLocation) || errors.Is(err, backup.ErrNewer) || errors.Is(err, backup.ErrOtherWriter)
+	causes := []error{errNoBucket, backup.ErrNoLocation, backup.ErrNewer, backup.ErrOtherWriter, backup.ErrVanished}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 // maxLocationRequests limits the admin API requests that wait for backup-to. On a hung file system each one blocks a
@@ -92,6 +93,9 @@ func (s *Service) openLocation(ctx context.Context) (*openedLocation, error) {
 		return nil, fmt.Errorf("%w: %w", errNoBucket, err)
 	}
 	bucket = s.pacer.Pace(backup.Patient(bucket))
+	if err := s.checkPresent(ctx, bucket, v.To); err != nil {
+		return nil, err
+	}
 	keyFiles := backup.ReadKeyFileVersion(backup.KeyFileVersion{}, v.EncryptTo...) // first, so that a concurrent change is detected
 	location, err := backup.Create(ctx, bucket, v.EncryptTo)
 	if err != nil {
@@ -105,7 +109,7 @@ func (s *Service) openLocation(ctx context.Context) (*openedLocation, error) {
 	if p := s.location.Load(); p.matches(v) {
 		return p, nil
 	}
-	if err := s.claim(ctx, location); err != nil {
+	if err := s.claim(ctx, location, v.To); err != nil {
 		return nil, err
 	}
 	location.Rest = s.node.NewTask(work.Upload).Step
@@ -119,4 +123,17 @@ func (s *Service) openLocation(ctx context.Context) (*openedLocation, error) {
 			return p, nil
 		}
 	}
+}
+
+// checkPresent returns backup.ErrVanished if the node has last written to the location to, and that is empty now.
+func (s *Service) checkPresent(ctx context.Context, bucket backup.Bucket, to string) error {
+	last, err := loadClaim(s.config.Load().Dir)
+	if err != nil || last.Location != to {
+		return err
+	}
+	_, err = backup.Open(ctx, bucket)
+	if errors.Is(err, backup.ErrNoLocation) && !errors.Is(err, backup.ErrMarker) {
+		return backup.Vanished(bucket)
+	}
+	return err
 }

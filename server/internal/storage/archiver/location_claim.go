@@ -2,35 +2,34 @@ package archiver
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/internal/lock"
-	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 // A node stores a claim at backup-to before it writes there (backup/writer.go). Of two copies of a data directory, the first to store a claim keeps
 // writing, and the other reports backup.ErrOtherWriter. A running node renews its claim, so that a snapshot of its disk is soon out of date.
+// A snapshot that starts before then leaves the next renewal to the original.
 
-// ClaimFile is the file in the data directory that holds the node's last claim.
-const ClaimFile = "backup-claim.json"
-
-const claimInterval = time.Minute // between renewals
+const (
+	claimInterval = time.Minute // between renewals
+	// claimOverdue is the age from which a claim shows that its holder has stopped.
+	claimOverdue = claimInterval + 15*time.Second
+)
 
 // claims serializes a node's claims.
 type claims struct {
 	gate   atomic.Pointer[claimGate]
 	fileMu lock.Leaf // held while ClaimFile is replaced
 
-	published atomic.Pointer[backup.Location] // the location at which publishPredecessor has succeeded
+	waitingSince atomic.Pointer[time.Time]       // nil until timeUntilOverdue is called
+	published    atomic.Pointer[backup.Location] // the location at which publishPredecessor has succeeded
 }
 
 // claimGate admits one claim at a time to a backup location. Each location has its own, since a request to the previous one may hang.
@@ -54,69 +53,66 @@ func (c *claims) enter(ctx context.Context, to string) (leave func(), err error)
 	}
 }
 
-// CheckClaim returns backup.ErrOtherWriter if a copy of a data directory has written to a location.
-func CheckClaim(ctx context.Context, location *backup.Location, dir, clusterID, nodeID string) error {
-	last, err := loadClaim(filepath.Join(dir, ClaimFile))
-	if err != nil {
-		return err
-	}
-	return location.CheckClaim(ctx, clusterID, nodeID, last)
-}
-
-// loadClaim reads the saved claim. It returns the zero Claim if the file does not exist.
-func loadClaim(path string) (c backup.Claim, err error) {
-	text, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return c, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(text, &c)
-	}
-	if err != nil {
-		return c, fmt.Errorf("read %s: %w", path, err)
-	}
-	return c, nil
-}
-
-// advance saves the successor of the saved claim, with a new random token, and returns it.
-func (c *claims) advance(path, token string) (backup.Claim, error) {
-	c.fileMu.Lock()
-	defer c.fileMu.Unlock()
-	last, err := loadClaim(path)
-	if err != nil {
-		return last, err
-	}
-	next := backup.Claim{Sequence: last.Sequence + 1, Token: token}
-	text, err := json.Marshal(next)
-	if err != nil {
-		return next, err
-	}
-	return next, config.ReplaceFile(path, string(text))
-}
-
 // claim checks that no copy of the data directory has written to a location, and stores a new claim. A failure to store
-// it is ignored, unless another writer or the end of ctx caused it. The caller has entered the location's gate.
-func (s *Service) claim(ctx context.Context, location *backup.Location) error {
-	path, clusterID, nodeID := filepath.Join(s.config.Load().Dir, ClaimFile), s.node.ClusterID(), s.node.ID()
+// it is ignored, unless another writer or the end of ctx caused it. The caller has entered the gate of the location, whose name is to.
+func (s *Service) claim(ctx context.Context, location *backup.Location, to string) error {
+	dir, clusterID, nodeID := s.config.Load().Dir, s.node.ClusterID(), s.node.ID()
 	ctx = backup.WithRetries(ctx, &backup.Retries{Brief: true}) // other writers wait at the gate
-	if err := CheckClaim(ctx, location, filepath.Dir(path), clusterID, nodeID); err != nil {
+	last, err := loadClaim(dir)
+	if err != nil {
 		return err
 	}
-	s.publishPredecessor(ctx, location, clusterID)
+	if err := location.CheckClaim(ctx, clusterID, nodeID, last.Claim); err != nil {
+		return err
+	}
+	s.publishPredecessor(ctx, location, clusterID, last.Fork)
 	s.checkReplacement(ctx, location, clusterID)
-	next, err := s.claims.advance(path, backup.DatedToken(s.node.Now(), s.node.NewToken()))
+	if last.mayBeHeldElsewhere(dir, clusterID, to) {
+		if left := s.claims.timeUntilOverdue(last.Claim, s.node.Now()); left > 0 {
+			return fmt.Errorf("%w: try again in %s", errAwaitsOriginal, left.Round(time.Second))
+		}
+	}
+	token := backup.DatedToken(s.node.Now(), s.node.NewToken())
+	next, err := s.claims.update(dir, func(c *savedClaim) bool {
+		c.Claim = backup.Claim{Sequence: c.Sequence + 1, Token: token}
+		c.Location, c.Cluster, c.Holder = to, clusterID, holderOf(dir)
+		return true
+	})
 	if err != nil {
 		s.log.Debug("cannot renew the claim at backup-to", "error", err)
 		return nil // a full disk must not stop backups, and the last claim still holds
 	}
-	if err := location.PutClaim(ctx, clusterID, nodeID, next); errors.Is(err, backup.ErrOtherWriter) || ctx.Err() != nil {
+	err = location.PutClaim(ctx, clusterID, nodeID, next.Claim)
+	if errors.Is(err, backup.ErrOtherWriter) || ctx.Err() != nil {
 		return err
 	}
 	return nil // a full bucket has to be opened to be pruned; the next write reports other failures
 }
 
+var errAwaitsOriginal = errors.New("the node has not stopped cleanly, or is a snapshot of one that still runs and renews its claim at backup-to")
+
+// timeUntilOverdue returns how long the holder of a claim may still take to renew it. It trusts the claim's date only to shorten the wait.
+func (c *claims) timeUntilOverdue(held backup.Claim, now time.Time) time.Duration {
+	c.waitingSince.CompareAndSwap(nil, new(time.Now()))
+	waited := time.Since(*c.waitingSince.Load())
+	if date, isDated := held.Date(); isDated {
+		waited = max(waited, now.Sub(date))
+	}
+	return claimOverdue - waited
+}
+
+// release records that this process no longer renews its claim. If that fails, a start on another machine waits for claimOverdue.
+func (c *claims) release(dir string) {
+	_, _ = c.update(dir, func(saved *savedClaim) bool {
+		isOwn := saved.Holder == holderOf(dir)
+		saved.Holder = ""
+		return isOwn
+	})
+}
+
 // RenewClaims renews the claim at backup-to until ctx ends.
 func (s *Service) RenewClaims(ctx context.Context) {
+	defer s.claims.release(s.config.Load().Dir)
 	running, immediately := make(chan struct{}, 1), make(chan struct{}, 1)
 	background.Signal(immediately)
 	for range background.Every(ctx, claimInterval, immediately) {
@@ -152,7 +148,7 @@ func (s *Service) renewClaim(ctx context.Context) error {
 		return err
 	}
 	defer leave()
-	err = s.claim(ctx, p.Location)
+	err = s.claim(ctx, p.Location, p.to)
 	if errors.Is(err, backup.ErrOtherWriter) {
 		s.location.CompareAndSwap(p, nil) // all writers open the location again, and get the error
 	}
@@ -160,14 +156,18 @@ func (s *Service) renewClaim(ctx context.Context) error {
 }
 
 // publishPredecessor stores the cluster's predecessor at a backup location, if this node knows it. A failure is logged,
-// and the next renewal of the claim tries again.
-func (s *Service) publishPredecessor(ctx context.Context, location *backup.Location, clusterID string) {
+// and the next renewal of the claim tries again. fork is savedClaim.Fork.
+func (s *Service) publishPredecessor(ctx context.Context, location *backup.Location, clusterID, fork string) {
 	if s.claims.published.Load() == location {
 		return
 	}
 	isKnown := s.node.View() != nil // the metadata has the positions
 	if origin := s.node.Origin(); origin.Cluster != "" {
-		if err := location.PutOrigin(ctx, clusterID, origin); err != nil {
+		err := location.PutOrigin(ctx, clusterID, origin)
+		if err == nil && strings.HasPrefix(fork, origin.Cluster) {
+			err = location.PutFork(ctx, clusterID, fork)
+		}
+		if err != nil {
 			s.log.Warn("cannot record the cluster's predecessor at backup-to", "error", err)
 			return
 		}

@@ -3,9 +3,13 @@ package client
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"os"
 	"sync/atomic"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // tlsFiles holds the paths of the certificate files that a URL names. Each may be empty.
@@ -18,7 +22,7 @@ type tlsFiles struct {
 func (f *tlsFiles) load() (*tls.Config, error) {
 	c := &tls.Config{}
 	if f.ca != "" {
-		pem, err := os.ReadFile(f.ca)
+		pem, err := readText(f.ca)
 		if err != nil {
 			return nil, err
 		}
@@ -28,7 +32,7 @@ func (f *tlsFiles) load() (*tls.Config, error) {
 		}
 	}
 	if f.cert != "" || f.key != "" {
-		pair, err := tls.LoadX509KeyPair(f.cert, f.key)
+		pair, err := f.loadKeyPair()
 		if err != nil {
 			return nil, err
 		}
@@ -36,6 +40,25 @@ func (f *tlsFiles) load() (*tls.Config, error) {
 	}
 	f.valid.Store(c)
 	return c, nil
+}
+
+func (f *tlsFiles) loadKeyPair() (tls.Certificate, error) {
+	cert, certErr := readText(f.cert)
+	key, keyErr := readText(f.key)
+	if err := errors.Join(certErr, keyErr); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
+}
+
+// readText reads a file in UTF-8, or in UTF-16 with a byte-order mark, as the server does. This module cannot import its decoder.
+func readText(path string) ([]byte, error) {
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), raw)
+	return text, err
 }
 
 // current returns the configuration for a new connection. The files may have been renewed, so it reads them again.

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"golang.org/x/text/encoding/unicode"
 )
 
 // writeCertificate writes a new self-signed certificate for 127.0.0.1 and its key to one file.
@@ -65,5 +67,23 @@ func TestNewConnectionsUseRenewedCertificates(t *testing.T) {
 			t.Errorf("with %s files: %v", state, err)
 		}
 		os.Remove(path)
+	}
+}
+
+func TestCertificatesSavedOnWindows(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "tls.pem")
+	writeCertificate(t, path)
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	inUTF16, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes(text) // the text is valid
+	for _, saved := range [][]byte{append([]byte("\ufeff"), text...), inUTF16} {
+		if err := os.WriteFile(path, saved, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := (&tlsFiles{ca: path, cert: path, key: path}).load(); err != nil {
+			t.Errorf("a file that begins with %q: %v", saved[:4], err)
+		}
 	}
 }

@@ -25,16 +25,19 @@ const settingsHeading = "# Written by larder cluster init or join. It has the cl
 
 func readSettings(path string) (settings, error) {
 	s := settings{}
-	text, err := os.ReadFile(path)
+	text, err := config.ReadText(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, nil
 	}
-	for line := range strings.Lines(string(text)) {
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	for line := range strings.Lines(text) {
 		if words, err := config.SplitArgs(line); err == nil && len(words) > 1 && !strings.HasPrefix(words[0], "#") {
 			s[words[0]] = strings.Join(words[1:], " ")
 		}
 	}
-	return s, err
+	return s, nil
 }
 
 func (s settings) text() string {
@@ -45,16 +48,21 @@ func (s settings) text() string {
 	return text
 }
 
-// withInclude returns the text of a configuration that includes a file.
+// withInclude returns the text of a configuration that includes a file. It keeps the text's line ends.
 func withInclude(text, path string) string {
-	line := "include " + config.Quote(path) + "\n"
+	include, end := "include "+config.Quote(path), "\n"
+	for line := range strings.Lines(text) {
+		if strings.TrimSpace(line) == include {
+			return text
+		}
+	}
+	if strings.Contains(text, "\r\n") {
+		end = "\r\n"
+	}
 	if text != "" && !strings.HasSuffix(text, "\n") {
-		text += "\n"
+		text += end
 	}
-	if strings.Contains("\n"+text, "\n"+line) {
-		return text
-	}
-	return text + line
+	return text + include + end
 }
 
 // file is a file with its content.
@@ -66,11 +74,14 @@ type file struct {
 
 // plan returns the files that have to change, and the present content of those that exist.
 func (in *installation) plan() (changes, previous []file, _ error) {
-	main, err := os.ReadFile(in.Config)
+	main, err := config.ReadText(in.Config)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, err
+		return nil, nil, fmt.Errorf("%s: %w", in.Config, err)
 	}
-	own := []file{{path: in.clusterFile, text: in.settings.text()}, {path: in.Config, text: withInclude(string(main), in.clusterFile)}}
+	own := []file{{path: in.clusterFile, text: in.settings.text()}}
+	if text := withInclude(main, in.clusterFile); text != main { // in UTF-8, as after CONFIG REWRITE
+		own = append(own, file{path: in.Config, text: text})
+	}
 	for _, f := range slices.Concat(in.extraFiles, own) {
 		text, err := os.ReadFile(f.path)
 		switch {
@@ -196,6 +207,9 @@ func (in *installation) restart(r *running) error {
 		if err := cmp.Or(r.shutDown(), awaitUnlocked(in.Dir)); err != nil {
 			return fmt.Errorf("cannot stop the server at %s: %w", r.address, err)
 		}
+	}
+	if err := datadir.Create(in.Dir); err != nil { // the server does not create one that its file names
+		return fmt.Errorf("cannot create the data directory: %w", err)
 	}
 	return in.launch(in.Config)
 }

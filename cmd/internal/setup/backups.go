@@ -70,6 +70,9 @@ func (in *installation) createDir(dir string) error {
 var errNoCredentials = errors.New("the server has no credentials for the backups: " +
 	"put them in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and repeat the command")
 
+var errTemporaryCredentials = errors.New("the credentials in the environment are temporary, so the service's backups would stop when they expire: " +
+	"unset AWS_SESSION_TOKEN, put a permanent key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and repeat the command")
+
 func (in *installation) allowBucket(location string) error {
 	switch {
 	case in.Restart == "": // the server inherits this environment
@@ -77,6 +80,8 @@ func (in *installation) allowBucket(location string) error {
 			return errNoCredentials
 		}
 	case !in.isService: // its environment is unknown
+	case os.Getenv("AWS_ACCESS_KEY_ID") != "" && os.Getenv("AWS_SESSION_TOKEN") != "":
+		return errTemporaryCredentials
 	case os.Getenv("AWS_ACCESS_KEY_ID") != "":
 		in.extraFiles = append(in.extraFiles,
 			file{path: credentialsFile, text: credentialsIn(os.Environ()), systemdMode: 0o600},
@@ -92,7 +97,7 @@ func credentialsIn(environ []string) (text string) {
 	quote := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`, "`", "\\`")
 	for _, variable := range slices.Sorted(slices.Values(environ)) {
 		name, value, _ := strings.Cut(variable, "=")
-		if slices.Contains([]string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"}, name) {
+		if slices.Contains([]string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"}, name) {
 			text += name + `="` + quote.Replace(value) + "\"\n"
 		}
 	}

@@ -4,10 +4,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
+	"github.com/larder-db/larder/internal/textfile"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -37,8 +37,8 @@ func (in *installation) addCertificate() error {
 	if in.TLSCert == "" && in.TLSKey == "" {
 		return nil
 	}
-	cert, certErr := os.ReadFile(in.TLSCert)
-	key, keyErr := os.ReadFile(in.TLSKey)
+	cert, certErr := textfile.ReadKeys(in.TLSCert)
+	key, keyErr := textfile.ReadKeys(in.TLSKey)
 	if err := errors.Join(certErr, keyErr); err != nil {
 		return fmt.Errorf("--tls-cert and --tls-key must both name a file: %w", err)
 	}

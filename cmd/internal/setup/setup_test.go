@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/server/datadir"
+
+	"golang.org/x/text/encoding/unicode"
 )
 
 func TestReadToken(t *testing.T) {
@@ -168,5 +170,47 @@ func TestServiceGetsAccessToItsBackups(t *testing.T) {
 	}
 	if err := new(installation).allowBackups(filepath.Join(dir, "not mounted"), false); err == nil {
 		t.Error("a node may join without the directory of the backups")
+	}
+}
+
+func inUTF16(text string) string {
+	encoded, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(text) // the text is valid
+	return encoded
+}
+
+func TestFilesSavedOnWindows(t *testing.T) {
+	token := Token{"127.0.0.1:7001", "secret"}
+	for _, save := range []func(string) string{inUTF16, func(text string) string { return "\ufeff" + text }} {
+		if got, err := ReadToken("-", strings.NewReader(save(token.Encode()+"\r\n"))); err != nil || got != token {
+			t.Errorf("got the token %v and %v, want %v", got, err, token)
+		}
+		o := Options{Host: "127.0.0.1", Port: unusedPort(t), Dir: filepath.Join(t.TempDir(), "new")}
+		o.Config = o.Dir + ".conf"
+		original, failure := save("timeout 7\r\n"), errors.New("no start")
+		if err := os.WriteFile(o.Config, []byte(original), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		o.Launch = func(file, _ string) error {
+			text, err := os.ReadFile(file)
+			if want := "timeout 7\r\ninclude " + o.Dir + "-cluster.conf\r\n"; err != nil || string(text) != want || !exists(o.Dir) {
+				t.Errorf("got the configuration %q and %v, want %q and a data directory", text, err, want)
+			}
+			return failure
+		}
+		_, err := Init(o, "")
+		if text, _ := os.ReadFile(o.Config); !errors.Is(err, failure) || string(text) != original {
+			t.Errorf("got %v and the restored configuration %q, want %v and %q", err, text, failure, original)
+		}
+	}
+}
+
+func TestTemporaryCredentialsAreNotStored(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "key")
+	for token, want := range map[string]error{"": nil, "token": errTemporaryCredentials} {
+		t.Setenv("AWS_SESSION_TOKEN", token)
+		in := &installation{Options: Options{Restart: "true"}, isService: true}
+		if err := in.allowBucket("s3://bucket"); !errors.Is(err, want) || (len(in.extraFiles) == 0) != (want != nil) {
+			t.Errorf("with the token %q: got %v and %d files, want %v", token, err, len(in.extraFiles), want)
+		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"net"
 	"os"
 	"strings"
+
+	"github.com/larder-db/larder/internal/textfile"
 )
 
 // TokenPrefix begins each encoded Token.
@@ -47,6 +49,9 @@ func ReadToken(source string, stdin io.Reader) (Token, error) {
 		stdin = file
 	}
 	text, err := io.ReadAll(io.LimitReader(stdin, maxTokenBytes))
+	if err == nil {
+		text, err = textfile.Decode(text)
+	}
 	if err != nil {
 		return Token{}, fmt.Errorf("cannot read the token: %w", err)
 	}

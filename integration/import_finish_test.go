@@ -115,7 +115,7 @@ func TestSignalsLeaveAnImportUnfinished(t *testing.T) {
 	}
 }
 
-// The writes of a source that is a replica stop only if its master is paused.
+// The writes of a source that is a replica stop only if its master is paused, which needs consent.
 func TestImportFinishPausesMasterOfReplica(t *testing.T) {
 	t.Parallel()
 	master := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0")
@@ -124,10 +124,11 @@ func TestImportFinishPausesMasterOfReplica(t *testing.T) {
 	from, larder := connect(t, master), startLarder(t)
 	p := startLiveImport(t, replica, larder)
 	p.AwaitOutputWhile(t, "following", func() { from.do(t, "INCR", "counter") })
+	wantRefusedFinish(t, larder, "--pause-source")
 	last := from.do(t, "INCR", "counter")
 	code, out := 0, ""
 	eventually(t, "the import finishes", func() bool {
-		code, out = runImport(t, larder, "finish")
+		code, out = runImport(t, larder, "finish", "--pause-source")
 		return !strings.Contains(out, "did not catch up within")
 	})
 	if code != 0 {
@@ -172,5 +173,36 @@ func TestImportFinishWithoutPause(t *testing.T) {
 			t.Fatalf("import finish %v exited with code %d: %s", flags, code, out)
 		}
 		to.want(t, "+OK\r\n", "SET", "mine", "1")
+	}
+}
+
+func wantRefusedFinish(t *testing.T, to *nodes.Server, remedy string, flags ...string) {
+	t.Helper()
+	if code, out := runImport(t, to, "finish", flags...); code != 2 || !strings.Contains(out, remedy) {
+		t.Fatalf("import finish exited with code %d, want 2 and %s: %s", code, remedy, out)
+	}
+}
+
+func TestImportFinishChangesNothingElse(t *testing.T) {
+	t.Parallel()
+	old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0", "--maxmemory-policy", "allkeys-lru")
+	from, other, larder := connect(t, old), connectIn(t, old, 1), startLarder(t, "--maxmemory-policy", "noeviction")
+	other.want(t, ":1\r\n", "INCR", "orders")
+	p := startLiveImport(t, old, larder, "--db", "0:2")
+	p.AwaitOutputWhile(t, "following", func() { from.do(t, "INCR", "counter") })
+	wantRefusedFinish(t, larder, "databases [1]")
+	other.want(t, ":1\r\n", "DEL", "orders")
+
+	other.want(t, "+OK\r\n", "CLIENT", "SETNAME", "sentinel-0123abcd-cmd")
+	wantRefusedFinish(t, larder, "SENTINEL REMOVE", "--pause-source")
+	other.want(t, "+OK\r\n", "CLIENT", "SETNAME", "")
+
+	code, out := 0, ""
+	eventually(t, "the import finishes", func() bool {
+		code, out = runImport(t, larder, "finish")
+		return !strings.Contains(out, "did not catch up within")
+	})
+	if code != 0 || !strings.Contains(out, "was set explicitly") || strings.Contains(out, "settings copied") {
+		t.Errorf("import finish exited with code %d, want 0 and the target's own policy: %s", code, out)
 	}
 }

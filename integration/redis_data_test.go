@@ -2,6 +2,7 @@ package integration
 
 import (
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -127,11 +128,57 @@ func TestRedisFilesAreImportedOnlyIntoAnUnusedDatabase(t *testing.T) {
 	s.Kill()
 
 	writeDump(t, s, redisDump("a", "c"))
+	wantContains(t, s.WantRefusal(), "files of Redis that may be newer")
+
+	dump := filepath.Join(s.Dir, "dump.rdb")
+	if err := os.Rename(dump+".imported", dump); err != nil { // as if it could not be renamed
+		t.Fatal(err)
+	}
 	s.Start()
 	wantValue(t, s, "a", "2")
-	connect(t, s).want(t, ":0\r\n", "EXISTS", "c")
-	if left, _ := filepath.Glob(filepath.Join(s.Dir, "dump.rdb*")); len(left) != 2 || filepath.Ext(left[0]) != ".ignored" {
-		t.Errorf("the directory has %v, want an ignored and an imported file", left)
+	mustRunLarder(t, "export", dump, "--from", s.Addr())
+	s.Kill()
+	s.Start()
+	if left, _ := filepath.Glob(dump + "*"); len(left) != 2 || filepath.Ext(left[0]) != ".ignored" {
+		t.Errorf("the directory has %v, want two ignored files", left)
+	}
+}
+
+func TestFirstStartImportsWhateverClientsMayDo(t *testing.T) {
+	t.Parallel()
+	old := nodes.StartRedis(t)
+	from := connect(t, old)
+	from.want(t, ":2\r\n", "RPUSH", "list", "a", "b")
+	from.want(t, "$1\r\nl\r\n", "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('one', function() return 1 end)")
+	from.want(t, "+OK\r\n", "SAVE")
+	old.Terminate()
+	leftover, socket := filepath.Join(old.Dir, "larder-import-123"), filepath.Join(old.Dir, "larder.sock")
+	if err := errors.Join(os.MkdirAll(filepath.Join(leftover, "store"), 0o700), os.WriteFile(socket, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	s := newLarder(t, old.Dir, "--maxclients", "1", "--unixsocket", "larder.sock",
+		"--rename-command", "RESTORE", "", "--rename-command", "FUNCTION", "")
+	s.Launch()
+	s.AwaitOutput(t, "Ready to accept")
+	wantContains(t, s.Output(), "keys=1 libraries=1")
+	if _, err := os.Stat(leftover); err == nil {
+		t.Error("the directory of a killed import has remained")
+	}
+}
+
+func TestFirstStartImportsNothingWhileItsPortIsTaken(t *testing.T) {
+	t.Parallel()
+	s := newLarder(t, t.TempDir())
+	other, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	s.Port = other.Addr().(*net.TCPAddr).Port
+	writeDump(t, s, redisDump("a"))
+	wantContains(t, s.WantRefusal(), "its Redis may still be running")
+	if _, err := os.Stat(filepath.Join(s.Dir, "dump.rdb")); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -29,7 +29,8 @@ func CheckConfig(c *config.Config) error {
 	}
 	process := commands.NewProcess(func(bool) {})
 	defer process.Close()
-	errs := []error{membership.MayHavePeers(&v), certs.Check(&v), tokens.Check(v.JWT), session.CheckUsers(c, newCommandTable(c, process))}
+	errs := []error{c.CheckDir(), membership.MayHavePeers(&v), certs.Check(&v), tokens.Check(v.JWT)}
+	errs = append(errs, session.CheckUsers(c, newCommandTable(c, process)))
 	if v.Cluster.Shards > 1 && !v.Cluster.Enabled {
 		errs = append(errs, errors.New("more than one shard needs cluster-enabled yes"))
 	}

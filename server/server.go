@@ -16,6 +16,7 @@
 // node to the event loops, through node.Sessions.
 //
 //	server.go            Start; admission of clients
+//	redis_data.go        the import of Redis's files at the first start
 //	drain.go             Stop and Wait: the steps of a shutdown
 //	topology_follow.go   forwarding, and leader changes for sessions and Sentinel clients
 //	watchdog.go          exits the process after a deadlock
@@ -396,22 +397,6 @@ func (srv *Server) listen(ctx context.Context, v *config.Values, importFile func
 	return nil
 }
 
-// importRedisData performs the import that a first start in a directory of redis-server requires.
-func (srv *Server) importRedisData(importFile func(*Server, string) error) error {
-	member := srv.host.Node.Member
-	path := member.PendingImport()
-	if path == "" {
-		return nil
-	}
-	if importFile == nil {
-		return fmt.Errorf("this program cannot import %s: move it out of the data directory", path)
-	}
-	if err := importFile(srv, path); err != nil {
-		return err
-	}
-	return member.FinishImport()
-}
-
 // listenTCP listens on all bind addresses.
 func (srv *Server) listenTCP(bind []string, port int, listen func(network, addr string) (net.Addr, error)) error {
 	return listenOnEach(bind, port, func(network, address string) (net.Addr, error) {
@@ -435,6 +420,9 @@ func (srv *Server) accept(c *transport.Conn) (reply []byte, ok bool) {
 	hasFiles := srv.availableFiles() >= 0
 	if c.Trusted() {
 		return nil, hasFiles || c.Multiplexed()
+	}
+	if _, isOwn := c.User.(session.OwnImporter); isOwn {
+		return nil, true
 	}
 	srv.process.Accepted.Add(1)
 	v := srv.host.Config.Load()

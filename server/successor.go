@@ -1,6 +1,10 @@
 package server
 
-import "net"
+import (
+	"net"
+
+	"github.com/larder-db/larder/server/session"
+)
 
 // Dial opens an in-process client connection with all permissions.
 func (srv *Server) Dial() (net.Conn, error) {
@@ -8,7 +12,7 @@ func (srv *Server) Dial() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	srv.host.Net.Admit(serverEnd, srv.host.OwnLogin())
+	srv.host.Net.Admit(serverEnd, session.OwnImporter{})
 	return clientEnd, nil
 }
 

@@ -8,6 +8,10 @@ const (
 	maxSettingBytes = 64 << 10
 )
 
+// PolicyIsStated is a name in Cluster.Settings that is no directive, and that release 0.14.0 ignores. It has a value once an operator
+// has chosen the default of maxmemory-policy.
+const PolicyIsStated = "maxmemory-policy-is-stated"
+
 // ChangeSettings sets the values of directives that all nodes share.
 type ChangeSettings struct {
 	// Values has the form of Cluster.Settings.
@@ -47,7 +51,7 @@ func validateSettings(f *Problems, settings map[string]string) {
 // uninheritedSettings lists the directives that a restored cluster or a standby takes only from its own configuration. With the
 // source's backup location, every trial of a restore would write to that of the running cluster. The others let a node lose keys,
 // by limits and on machines that are not the source's.
-var uninheritedSettings = []string{"backup-to", "appendfsync", "evict-for-replicas", "maxmemory-policy", "overflow"}
+var uninheritedSettings = []string{"backup-to", "appendfsync", "evict-for-replicas", "maxmemory-policy", PolicyIsStated, "overflow"}
 
 // restoredSettings returns the settings that a cluster inherits from a backup.
 func restoredSettings(settings map[string]string) map[string]string {

@@ -51,7 +51,7 @@ type importCmd struct {
 	FromPass        string               `help:"Password of a running source, if it is not in the URL. Prefer the environment variable." env:"LARDER_FROM_AUTH" placeholder:"PASSWORD"`
 	Spool           string               `help:"Directory for buffering data from a running source, for replaying a log, and for sorting large collections. Defaults to the temporary directory, or else the current one." placeholder:"DIR"`
 	SpoolSize       int64                `help:"Maximum size of the buffered commands, in addition to the source's snapshot." default:"16" placeholder:"GB"`
-	PauseSource     bool                 `help:"With finish: pause writes on the source, so that none is lost. Disable it only if they have stopped." default:"true" negatable:""`
+	PauseSource     *bool                `help:"With finish: pause writes on the source, so that none is lost. That is the default, but other databases, and the master of a replica, are paused only if you pass it. Disable it only if the writes have stopped." negatable:""`
 	By              string               `help:"How to import from a running source: ${enum}. With auto, scan is used if the source forbids PSYNC." enum:"auto,psync,scan" default:"auto"`
 	PsyncCommand    string               `help:"Name of the PSYNC command on the source, if the service has renamed it." placeholder:"NAME"`
 	SourceShare     int                  `help:"Maximum share of the source's time to use with --by scan." default:"50" placeholder:"PERCENT"`

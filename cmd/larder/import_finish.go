@@ -36,16 +36,21 @@ func (c *importCmd) finish() error {
 	}
 	ctx, cancel := interruptible()
 	defer cancel()
+	pause := c.PauseSource == nil || *c.PauseSource
 	paused, err := transfer.Finish{
-		To: c.To, Dialer: dialer, Import: running, Pause: c.PauseSource, From: from.address, Source: from.Dialer, Interrupted: ctx,
+		To: c.To, Dialer: dialer, Import: running, From: from.address, Source: from.Dialer, Interrupted: ctx,
+		Pause: pause, PausesOthers: c.PauseSource != nil,
 	}.Run()
+	if errors.Is(err, transfer.ErrRefused) {
+		return exitError{err, exitRefused}
+	}
 	if err != nil && !errors.Is(err, transfer.ErrTakenOver) {
 		return err
 	}
 	fmt.Printf("%s has taken over from %s\n", c.To, from)
 	if paused {
 		fmt.Printf("writes on %s are paused until it restarts or receives CLIENT UNPAUSE\n", from)
-	} else if err == nil && c.PauseSource {
+	} else if err == nil && pause {
 		printWarning(from.String() + " is unreachable: do not let it accept writes again, and create its users and settings yourself")
 		return nil
 	}

@@ -34,7 +34,9 @@ func dropRoot(args []string) error {
 	if err != nil {
 		return err
 	}
-	chownTree(dataDir(args), int(uid), int(gid))
+	if dir, ok := dataDir(args); ok {
+		chownTree(dir, int(uid), int(gid))
+	}
 	for _, err := range []error{syscall.Setgroups([]int{int(gid)}), syscall.Setgid(int(gid)), syscall.Setuid(int(uid))} {
 		if err != nil {
 			return fmt.Errorf("cannot switch from root to user %s (%w): start the container with --user %s, and make that user the owner of the data directory", text, err, text)
@@ -44,12 +46,13 @@ func dropRoot(args []string) error {
 	return fmt.Errorf("restart as user %s: %w", text, syscall.Exec(program, os.Args, os.Environ()))
 }
 
-// dataDir returns the dir directive from the server's arguments and configuration files.
-func dataDir(args []string) string {
+// dataDir returns the dir directive from the server's arguments and configuration files. ok is false if that directory is
+// missing and must not be created.
+func dataDir(args []string) (dir string, ok bool) {
 	if c, _, err := config.Load(config.Options{Version: node.Version, Args: args, Environ: os.Environ()}); err == nil {
-		return c.Load().Dir
+		return c.Load().Dir, c.CheckDir() == nil
 	}
-	return "." // the server reports the configuration error later
+	return ".", true // the server reports the configuration error later
 }
 
 // chownTree creates a directory if necessary, and changes the owner of everything in it. It ignores errors: the server

@@ -22,6 +22,7 @@ func redisImporter(v *config.Values, log *slog.Logger) func(*server.Server, stri
 		logged := time.Now()
 		done, err := transfer.Import{
 			Path: path, To: "this server", Dialer: transfer.Dialer{Through: srv.Dial}, Existing: transfer.Refuse, Scratch: v.Dir,
+			MaxMemory: v.MemoryBudget(),
 			Progress: func(step string, read, size uint64, keys int64) {
 				if time.Since(logged) >= importProgressInterval {
 					logged = time.Now()
@@ -29,7 +30,7 @@ func redisImporter(v *config.Values, log *slog.Logger) func(*server.Server, stri
 				}
 			},
 		}.Run()
-		if err == nil && done.CutOff && v.Text("aof-load-truncated") == "no" {
+		if err == nil && done.CutOff && !v.RedisFiles.LoadTruncated {
 			err = errors.New("its last command is truncated, and aof-load-truncated is no")
 		}
 		if err != nil {

@@ -69,6 +69,9 @@ func (s *serverCmd) Run() error {
 		}
 		return err
 	}
+	if err := c.CheckDir(); err != nil {
+		return err
+	}
 	v := c.Load()
 	m, missing := findManager(v.Supervised, os.Getenv)
 	if missing != "" {

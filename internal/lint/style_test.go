@@ -64,7 +64,7 @@ var layers = []layer{
 	{dir: "server/node", imports: []string{"server/internal/clustering/startup", "server/internal/clustering/shardrecovery", "server/internal/work", "server/internal/observe/waits", "server/internal/limits/fairness", "server/internal/access/adminport", "server/internal/clustering/clock", "server/internal/clustering/events", "server/internal/clustering/health", "server/internal/limits/eviction", "server/internal/limits/writepace", "server/internal/limits/diskspace", "server/internal/limits/memory", "server/internal/platform/process", "server/internal/forwarding/ledger", "server/internal/local", "server/internal/forwarding/redelivery", "server/internal/storage/warmup", "search", "server/internal/limits/governor", "server/datadir", "server/internal/clustering/membership", "server/internal/storage/scrub", "server/internal/platform/background", "server/internal/storage/archiver", "server/internal/storage/standby", "server/internal/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/recovery", imports: []string{"server/internal/clustering/membership", "server/internal/limits/governor", "server/internal/clustering/shardrecovery", "backup", "server/node", "server/datadir", "server/internal/storage/archiver", "server/internal/storage/standby", "server/config", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/datadir", imports: []string{"server/config", "backup", "cluster", "raftfsm", "aof", "engine"}},
-	{dir: "server/internal/clustering/startup", imports: []string{"server/config"}},
+	{dir: "server/internal/clustering/startup", imports: []string{"server/config", "engine/value/rdb"}},
 	{dir: "server/internal/clustering/membership", imports: []string{"server/internal/clustering/startup", "server/internal/work", "server/internal/platform/background", "server/datadir", "server/internal/local", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
 	{dir: "server/internal/clustering/shardrecovery", imports: []string{"server/internal/work", "server/internal/platform/background", "server/datadir", "backup", "server/internal/local", "cluster", "raftfsm", "aof", "engine"}},
 	{dir: "server/internal/storage/scrub", imports: []string{"server/internal/work", "server/internal/platform/background", "server/datadir", "server/internal/local", "server/config", "cluster", "raftfsm", "engine"}},
@@ -458,6 +458,7 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 		}
 	}
 	file := regexp.MustCompile("`((?:[a-z][a-z0-9_]*/)*[A-Za-z0-9_]+\\.(?:go|md|conf))`")
+	filesOfRedis := []string{"redis.conf", "nodes.conf"}
 	test := regexp.MustCompile("`((?:Test|Fuzz|Benchmark)[A-Z]\\w*)`")
 	for _, name := range filesOf(t, ".md") {
 		text, err := os.ReadFile(name)
@@ -465,7 +466,7 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, match := range file.FindAllSubmatch(text, -1) {
-			if _, err := os.Stat(string(match[1])); err != nil && string(match[1]) != "redis.conf" {
+			if _, err := os.Stat(string(match[1])); err != nil && !slices.Contains(filesOfRedis, string(match[1])) {
 				t.Errorf("%s names %s, which does not exist", name, match[1])
 			}
 		}

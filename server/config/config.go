@@ -14,8 +14,10 @@ type Config struct {
 	file     string // absolute; "" if the server was started without one
 	memory   atomic.Int64
 	startDir string // working directory at startup
-	values   atomic.Pointer[Values]
-	declared atomic.Pointer[Values] // see Declared
+	// isDirFromFile is set if neither the command line nor the environment has chosen dir.
+	isDirFromFile bool
+	values        atomic.Pointer[Values]
+	declared      atomic.Pointer[Values] // see Declared
 	// overridden has the directives that a source after the file has set. It is immutable.
 	overridden map[string]bool
 	// inherited has the values from the environment that Rewrite keeps out of the file. It is immutable.

@@ -59,7 +59,7 @@ var (
 
 func makeTable() []*Directive {
 	var table []*Directive
-	for _, group := range [][]Directive{networkTable, extraPortsTable, tlsTable, accessTable, jwtTable, dataTable, clusterTable, backupTable, searchTable, encodingTable, logTable, runTable} {
+	for _, group := range [][]Directive{networkTable, extraPortsTable, tlsTable, accessTable, jwtTable, dataTable, redisFilesTable, clusterTable, backupTable, searchTable, encodingTable, logTable, runTable} {
 		for i := range group {
 			table = append(table, &group[i])
 		}

@@ -60,9 +60,13 @@ func (l *loader) loadVariable(loadVariable, value string) {
 			l.addFault(at)
 			return
 		}
+		path := value
 		name, value = base, strings.TrimRight(text, "\r\n")
 		if Lookup(base).Flags&(Sensitive|FileOnly) == Sensitive && (value != strings.TrimSpace(value) || strings.Contains(value, "\n")) {
-			l.warn(at, base, "the file of "+loadVariable+" contains several lines or surrounding whitespace, which become part of the secret")
+			at.Reason = "the file '" + path + "' has several lines, or whitespace around the secret: remove that. " +
+				"If it belongs to the secret, set " + base + " in quotes in the configuration file instead"
+			l.addFault(at)
+			return
 		}
 	}
 	args := []string{value}

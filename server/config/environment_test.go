@@ -66,3 +66,13 @@ func TestDeployedVariablesAreDirectives(t *testing.T) {
 		}
 	}
 }
+
+func TestSecretWithWhitespaceIsRefused(t *testing.T) {
+	for text, isRefused := range map[string]bool{"xy zzy\r\n": false, "xyzzy \r\n": true, "\txyzzy": true, "xyzzy\nmore\n": true} {
+		variable := "LARDER_CONF_REQUIREPASS_FILE=" + writeFile(t, t.TempDir(), "secret", text)
+		_, _, err := Load(Options{Environ: []string{variable}, Memory: testMemory})
+		if (err != nil) != isRefused || err != nil && (!strings.Contains(err.Error(), "whitespace") || strings.Contains(err.Error(), "xyzzy")) {
+			t.Errorf("%q: got the error %v, want a refusal without the secret: %t", text, err, isRefused)
+		}
+	}
+}

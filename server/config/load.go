@@ -82,6 +82,9 @@ func Load(o Options) (*Config, []Warning, error) {
 	l.warnCombinations()
 	l.values.stated = l.statedDirectives()
 	c := &Config{file: file, startDir: start, inherited: inherited, overridden: l.overridingDirectives()}
+	if at, isSet := l.setAt["dir"]; isSet {
+		c.isDirFromFile = at.Source != commandLine && at.Source != environmentSource
+	}
 	c.memory.Store(o.Memory)
 	c.mu.configured, c.mu.memoryWatch = map[*Directive]int64{}, memoryWatch{ceiling: ceiling, handled: o.Memory}
 	c.values.Store(l.values)

@@ -1,6 +1,9 @@
 package config
 
 import (
+	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -52,4 +55,18 @@ func (l *loader) resolveFilePaths() {
 			*path = found
 		}
 	}
+}
+
+// CheckDir fails if a configuration file names a data directory that does not exist. Its volume may not be mounted, and a new
+// directory would serve an empty database. A node that can only join a cluster is exempt, because it gets its data from there.
+func (c *Config) CheckDir() error {
+	v := c.Load()
+	onlyJoins := v.Cluster.Join != "" && v.Cluster.Expect == 0 && v.Backup.Founding() == ""
+	if !c.isDirFromFile || onlyJoins {
+		return nil
+	}
+	if _, err := os.Stat(v.Dir); !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return fmt.Errorf("the configuration's dir does not exist: mount its volume, or for a new database run mkdir -p %s", Quote(v.Dir))
 }

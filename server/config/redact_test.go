@@ -19,11 +19,9 @@ func TestEmptySecretFilesAreRefused(t *testing.T) {
 			}
 		}
 	}
-	for _, variable := range []string{"LARDER_CONF_REQUIREPASS=", "LARDER_CONF_REQUIREPASS_FILE=" + writeFile(t, dir, "secret", "word \n")} {
-		_, warnings, err := Load(Options{Environ: []string{variable}, Memory: testMemory})
-		if err != nil || len(warnings) != 1 || warnings[0].Name != "requirepass" {
-			t.Errorf("%s: %v, %v; want a warning", variable, warnings, err)
-		}
+	_, warnings, err := Load(Options{Environ: []string{"LARDER_CONF_REQUIREPASS="}, Memory: testMemory})
+	if err != nil || len(warnings) != 1 || warnings[0].Name != "requirepass" {
+		t.Errorf("an empty variable: %v, %v; want a warning", warnings, err)
 	}
 }
 

@@ -135,7 +135,8 @@ var accessTable = []Directive{
 }
 
 var dataTable = []Directive{
-	{Name: "dir", Default: "./", About: "Data directory. Only one server can use it at a time.",
+	{Name: "dir", Default: "./",
+		About:   "Data directory. Only one server can use it at a time. If a file sets it, it must exist, unless the node joins a cluster.",
 		setting: bindField(directory{}, func(v *Values) *string { return &v.Dir })},
 	{Name: "databases", Default: "16", About: "Number of databases available to SELECT. A value above 128 counts as 128.",
 		setting: bindField(databaseCount{}, func(v *Values) *int { return &v.Databases })},

@@ -60,9 +60,6 @@ var inertTable = []struct {
 		{"active-defrag-threshold-upper", "100", Mutable, upTo(1000), nil},
 	}},
 	{"Larder has its own log and checkpoints and never forks", []inertRow{
-		{"appendfilename", "appendonly.aof", 0, anyWord, nil},
-		{"appenddirname", "appendonlydir", 0, anyWord, nil},
-		{"aof-load-truncated", "yes", Mutable, bools, nil},
 		{"aof-use-rdb-preamble", "yes", Mutable, bools, nil},
 		{"aof-timestamp-enabled", "no", Mutable, bools, nil},
 		{"aof-disable-auto-gc", "no", Mutable, bools, nil},
@@ -70,7 +67,6 @@ var inertTable = []struct {
 		{"no-appendfsync-on-rewrite", "no", Mutable, bools, nil},
 		{"auto-aof-rewrite-percentage", "100", Mutable, count, nil},
 		{"auto-aof-rewrite-min-size", "67108864", Mutable, byteCount, nil},
-		{"dbfilename", "dump.rdb", Mutable | Protected, text(anyText{checkFileName}), nil},
 		{"rdbcompression", "yes", Mutable, bools, nil},
 		{"rdbchecksum", "yes", 0, bools, nil},
 		{"rdb-del-sync-files", "no", Mutable, bools, nil},
@@ -219,7 +215,6 @@ var clusterRows = []inertRow{
 	{"cluster-announce-human-nodename", `""`, Mutable, anyWord, nil},
 	{"cluster-announce-tls-port", "0", Mutable, upTo(65535), nil},
 	{"cluster-blacklist-ttl", "60", Mutable, size, nil},
-	{"cluster-config-file", "nodes.conf", 0, anyWord, nil},
 	{"cluster-link-sendbuf-limit", "0", Mutable, byteCount, nil},
 	{"cluster-migration-barrier", "1", Mutable, count, nil},
 	{"cluster-node-timeout", "15000", Mutable, size, nil},
@@ -292,13 +287,6 @@ func (noMaster) parse(_ string, in input) (string, error) {
 }
 
 func (noMaster) show(string) string { return "" }
-
-func checkFileName(s string) error {
-	if strings.ContainsRune(s, '/') {
-		return errors.New("dbfilename can't be a path, just a filename")
-	}
-	return nil
-}
 
 // A directive without effect refuses the values that would promise more protection than Larder's fixed one.
 const (

@@ -58,6 +58,7 @@ type Values struct {
 
 	// Data, memory and disk.
 	Dir                string // absolute
+	RedisFiles         RedisFiles
 	Databases          int
 	MaxMemory          MemorySize
 	MaxMemoryClients   MemorySize // a percentage refers to MaxMemory

@@ -77,17 +77,25 @@ func (d Dir) FinishDeletions() error {
 	return nil
 }
 
-// RemoveTemporaryFiles removes what a killed process has left of its replacements of the node's files, and of those whose names match
-// describesData. The caller holds the directory's lock. A failure merely wastes space.
+// ImportPrefix, followed by a number, names the directory in which an import replays an AOF.
+const ImportPrefix = "larder-import-"
+
+// RemoveTemporaryFiles removes what a killed process has left of an import, and of its replacements of the node's files or of those
+// whose names match describesData. The caller holds the directory's lock. A failure merely wastes space.
 func (d Dir) RemoveTemporaryFiles(describesData func(name string) bool) {
 	entries, _ := os.ReadDir(d.Path)
 	for _, e := range entries {
+		if number, ok := strings.CutPrefix(e.Name(), ImportPrefix); ok && isNumber(number) && e.IsDir() {
+			_ = os.RemoveAll(filepath.Join(d.Path, e.Name()))
+		}
 		name, number, ok := strings.Cut(e.Name(), ".tmp-") // see config.ReplaceFile
-		if ok && strings.Trim(number, "0123456789") == "" && (IsData(name) || isAppliedFile(name) || describesData(name)) {
+		if ok && isNumber(number) && (IsData(name) || isAppliedFile(name) || describesData(name)) {
 			_ = os.Remove(filepath.Join(d.Path, e.Name()))
 		}
 	}
 }
+
+func isNumber(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }
 
 // listSubdirs returns the names of the subdirectories.
 func (d Dir) listSubdirs() (dirs []string, err error) {

@@ -29,6 +29,8 @@ type MemberState struct {
 	WasElected bool `json:"was_elected,omitempty"`
 	// WasCalled is set if the node has stopped because another cluster has a member at its address.
 	WasCalled bool `json:"was_called,omitempty"`
+	// ImportedFiles has the versions of the files of Redis that the node has imported at its first start.
+	ImportedFiles []string `json:"imported_files,omitempty"`
 	// Peers are the cluster addresses of the other nodes, as of version PeersVersion of the metadata.
 	Peers        map[metadata.NodeID]string `json:"peers,omitempty"`
 	PeersVersion uint64                     `json:"peers_version,omitempty"`

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -18,16 +19,21 @@ func IsCopy(dir string) bool {
 	return recorded != 0 && actual != 0 && recorded != actual
 }
 
-// MarkOriginal makes IsCopy false for a data directory, and true for its copies.
+// MarkOriginal makes IsCopy false for a data directory, and true for its copies. It replaces birthFile, so that an earlier copy is
+// also recognized after it has been written over the existing files, which keep their birth times.
 func MarkOriginal(dir string) error {
-	if recorded, actual := birthTimes(dir); recorded == actual && actual != 0 {
-		return nil
-	}
-	path := filepath.Join(dir, birthFile)
-	if err := os.WriteFile(path, nil, 0o600); err != nil {
+	f, err := os.CreateTemp(dir, birthFile+".tmp-*") // see RemoveTemporaryFiles
+	if err != nil {
 		return err
 	}
-	return os.WriteFile(path, withChecksum(strconv.AppendInt(nil, fsutil.BirthTime(path), 10)), 0o600)
+	_, err = f.Write(withChecksum(strconv.AppendInt(nil, fsutil.BirthTime(f.Name()), 10)))
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = os.Rename(f.Name(), filepath.Join(dir, birthFile))
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return nil
 }
 
 // birthTimes returns the content and the birth time of birthFile. Either is 0 if it is unknown.

@@ -107,11 +107,14 @@ func (h memberHost) FindBackups(ctx context.Context, except []string) (_ startup
 	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), findBackupsTimeout)
 	defer cancel()
 	bucket, err := serviceHost(h).OpenBucket(h.node.config.Load().Backup.To)
+	if errors.Is(err, backup.ErrCredentials) {
+		return startup.Unreadable, err.Error()
+	}
 	if err != nil {
 		return startup.NoBackups, "" // an invalid location has never had any, and the archiver reports it
 	}
 	location, err := backup.Open(ctx, bucket)
-	if errors.Is(err, backup.ErrNoLocation) {
+	if errors.Is(err, backup.ErrNoLocation) && !errors.Is(err, backup.ErrMarker) {
 		return startup.NoBackups, ""
 	}
 	var list []*backup.Backup
@@ -155,6 +158,13 @@ func (n *Node) markOriginal() {
 	}
 	if err := datadir.MarkOriginal(n.config.Load().Dir); err != nil {
 		n.log.Debug("cannot mark the data directory as the original", "error", err) // the next start tries again
+	}
+}
+
+// RenewOriginal implements membership.Node.
+func (h memberHost) RenewOriginal() {
+	if !h.IsCopy() {
+		h.node.markOriginal()
 	}
 }
 

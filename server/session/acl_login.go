@@ -23,6 +23,10 @@ func (h *Host) NewLogin() *accounts.Login { return h.Accounts.NewLogin() }
 // OwnLogin returns a Login with all permissions, for the server's internal connections.
 func (h *Host) OwnLogin() *accounts.Login { return h.Accounts.OwnLogin() }
 
+// OwnImporter is the transport.Conn.User of a connection over which the server imports data into itself. The restrictions on clients
+// do not apply to it: it has all permissions, and calls commands by their names from before rename-command.
+type OwnImporter struct{}
+
 // IsToken reports whether a password is checked as a token, and only as that.
 func (h *Host) IsToken(password []byte) bool {
 	return h.Tokens != nil && h.Tokens.Enabled() && tokens.IsToken(password)

@@ -76,14 +76,15 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	s.origin = l.newOrigin(c)
 	s.duties = s.origin.Duties()
 	s.port = portKindOf(c, v.ExtraPorts)
-	s.commands = l.finders.of(h.Table, s.port, !s.duties.Translates)
+	_, isImporter := c.User.(OwnImporter)
+	s.commands = l.finders.of(h.Table, s.port, isImporter || !s.duties.Translates)
 	s.listener.Init(l.subscribers, subscriber{s}, s.port == SentinelPort)
 	login, _ := c.User.(*accounts.Login)
 	if console, ok := c.User.(*ConsoleClient); ok {
 		login = console.Login
 		s.adoptConsole(console)
 	}
-	if login == nil && s.port == SentinelPort && h.Embedded.HasOpenSentinel() {
+	if isImporter || login == nil && s.port == SentinelPort && h.Embedded.HasOpenSentinel() {
 		login = h.OwnLogin()
 	}
 	s.identity = h.Accounts.Connect(loginOrigin(c), login)

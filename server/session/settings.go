@@ -57,6 +57,9 @@ func (h *Host) FollowSettings(ctx context.Context) {
 	})
 }
 
+// IsPolicyStated reports whether an operator has set maxmemory-policy.
+func (h *Host) IsPolicyStated() bool { return h.directives.IsPolicyStated() }
+
 // GetConfig implements CONFIG GET.
 func (h *Host) GetConfig(patterns ...string) []config.Pair {
 	pairs := h.Config.Get(patterns...)

@@ -186,10 +186,10 @@ func (s *Server) wakeNetpoll() {
 	}
 }
 
-// ListenUnix listens on a Unix socket, replacing a socket that is there already, with these permissions unless they
-// are 0. The server must have been started.
+// ListenUnix listens on a Unix socket, with these permissions unless they are 0. It replaces a socket, or an empty file such as
+// mktemp creates. The server must have been started.
 func (s *Server) ListenUnix(path string, perm fs.FileMode) (net.Addr, error) {
-	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
+	if info, err := os.Lstat(path); err == nil && isReplaceable(info) {
 		if err := os.Remove(path); err != nil {
 			return nil, fmt.Errorf("transport: removing the old Unix socket: %w", err)
 		}
@@ -202,6 +202,11 @@ func (s *Server) ListenUnix(path string, perm fs.FileMode) (net.Addr, error) {
 		return nil, fmt.Errorf("transport: setting the permissions of the Unix socket: %w", err)
 	}
 	return addr, nil
+}
+
+// isReplaceable reports whether a Unix socket may take the place of a file. One with content may be there by mistake.
+func isReplaceable(info fs.FileInfo) bool {
+	return info.Mode().Type() == fs.ModeSocket || info.Mode().IsRegular() && info.Size() == 0
 }
 
 // addListener calls open and registers the listener. It returns ErrServerClosed if the server is not running.

@@ -41,6 +41,7 @@ type applier struct {
 
 // worker sends the transactions of an import to the target, one at a time.
 type worker struct {
+	feed       *feed         // records the commands with unknown options
 	target     *Target       // maps slots to nodes
 	dialer     *Dialer       // opens connections in importer mode
 	refreshSem chan struct{} // semaphore, held while a worker refreshes the slot map
@@ -50,8 +51,8 @@ type worker struct {
 	sent      []int        // for each command of the last transaction: its index in the chunk, sentSelect or sentStage
 }
 
-func newWorker(to *Target, d *Dialer, refreshSem chan struct{}) *worker {
-	return &worker{target: to, dialer: d, refreshSem: refreshSem, conns: map[string]*conn{}, databases: map[int]bool{}}
+func newWorker(from *feed, to *Target, d *Dialer, refreshSem chan struct{}) *worker {
+	return &worker{feed: from, target: to, dialer: d, refreshSem: refreshSem, conns: map[string]*conn{}, databases: map[int]bool{}}
 }
 
 func (h *worker) close() {
@@ -130,7 +131,7 @@ func (a *applier) applyToStandalone(abort context.Context, s *chunk, next psync.
 				return err
 			}
 		}
-		args, err := readCommand(bufio.NewReader(bytes.NewReader(s.bytes[s.commandStart(i):call.end])))
+		args, err := s.arguments(i)
 		if err != nil {
 			return err
 		}
@@ -259,11 +260,35 @@ func (h *worker) tryApply(address string, slot uint16, s *chunk, current, next *
 	}
 	*current = *next
 	for i, one := range r.list {
-		if refused := one.divergence(); refused != "" {
-			return fmt.Errorf("%w: %s: %w", errDiverged, s.describeCommand(h.sent[i]), refused)
+		if err := h.checkReply(s, h.sent[i], one.divergence()); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// checkReply fails if the target has refused a command of a chunk, unless the import may skip that. i is an element of h.sent.
+func (h *worker) checkReply(s *chunk, i int, refused ServerError) error {
+	if refused == "" {
+		return nil
+	}
+	diverged := fmt.Errorf("%w: %s: %w", errDiverged, s.describeCommand(i), refused)
+	if i < 0 || !isUnknownOption(refused) {
+		return diverged
+	}
+	if !h.feed.skipUnsupported {
+		return fmt.Errorf("%w; Larder lacks one of its options: use --skip-unsupported to skip such commands", diverged)
+	}
+	args, err := s.arguments(i)
+	if err != nil {
+		return err
+	}
+	return h.feed.skipUnknown(describeUnknownOption(args), args)
+}
+
+// arguments parses command i.
+func (s *chunk) arguments(i int) ([][]byte, error) {
+	return readCommand(bufio.NewReader(bytes.NewReader(s.bytes[s.commandStart(i):s.calls[i].end])))
 }
 
 // watchStage watches the stage of a slot and returns it, or nil if there is none. The next transaction on the
@@ -304,7 +329,7 @@ func (s *chunk) describeCommand(i int) string {
 	case sentStage:
 		return "the update of the import's progress"
 	}
-	args, err := readCommand(bufio.NewReader(bytes.NewReader(s.bytes[s.commandStart(i):s.calls[i].end])))
+	args, err := s.arguments(i)
 	if err != nil {
 		return err.Error()
 	}

@@ -68,7 +68,7 @@ func TestRestoreKeepsLibrariesOfOthers(t *testing.T) {
 	t.Parallel()
 	s := lardertest.Start(t)
 	s.Do("FUNCTION", "LOAD", libraryCode("theirs", 1))
-	a := &applier{master: &master{}, worker: newWorker(&Target{seed: s.Addr()}, &Dialer{}, nil)}
+	a := &applier{master: &master{}, worker: newWorker(&feed{}, &Target{seed: s.Addr()}, &Dialer{}, nil)}
 	defer a.close()
 	g := (&follower{Follow: &Follow{}, claims: &databaseClaims{}}).newLibraryGuard()
 	restore := func(codes ...string) error {
@@ -195,7 +195,7 @@ func TestFlushFollowsMovedSlots(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer target.Close()
-	h := newWorker(target, &Dialer{}, make(chan struct{}, 1))
+	h := newWorker(&feed{}, target, &Dialer{}, make(chan struct{}, 1))
 	defer h.close()
 	if err := h.runOnAllNodes(t.Context(), &master{}, nil, 0, [][]byte{[]byte("FLUSHALL")}); err != nil {
 		t.Fatal(err)

@@ -47,8 +47,9 @@ type chunkCommand struct {
 }
 
 const (
-	maxChunkBytes    = 1 << 20
-	maxChunkCommands = 1000
+	maxChunkBytes       = 1 << 20
+	maxChunkCommands    = 1000
+	maxTransactionBytes = 1 << 30
 	// maxSourceDatabase is the highest database that a stream may select.
 	maxSourceDatabase = 1 << 20
 	// spreadBytes and spreadCommands replace the limits above if the target is a cluster, and are divided among the
@@ -119,7 +120,7 @@ type feed struct {
 	maxBytes        int          // a chunk is full at maxBytes or maxCommands
 	maxCommands     int
 	skipUnsupported bool // skip unsupported commands instead of failing
-	// skipped commands, by description
+	// skipped commands, by description; guarded by mu while the stream is applied
 	skipped  map[string]*unsupported
 	defaults func() filterDefaults
 
@@ -302,6 +303,9 @@ func (f *feed) addDataCommand(next *chunk, db int, args [][]byte) error {
 		}
 		return nil
 	}
+	if isIdempotencyRecord(args) || isRejectedDuplicate(args) {
+		return nil
+	}
 	if args = withoutStorageHints(args); args == nil {
 		return nil
 	}
@@ -309,6 +313,9 @@ func (f *feed) addDataCommand(next *chunk, db int, args [][]byte) error {
 		return nil
 	}
 	desc := command.Lookup(args[0])
+	if desc != nil && hasUnknownForm(desc, args) {
+		return f.skipUnknown(describeUnknownOption(args), args)
+	}
 	keyless, err := f.checkSlots(next, desc, args)
 	if err != nil {
 		return err
@@ -347,6 +354,8 @@ func (f *feed) skipUnknown(name string, args [][]byte) error {
 	if !f.skipUnsupported {
 		return kindError{fmt.Errorf("at offset %d, the source sent data that Larder does not support: %s; use --skip-unsupported to skip it", f.offset(), name), errIncompatible}
 	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if kind := f.skipped[name]; kind != nil {
 		kind.count++
 	} else if len(f.skipped) < maxUnsupportedKinds {

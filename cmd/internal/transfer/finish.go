@@ -77,9 +77,11 @@ type Finish struct {
 	Import *Running
 	// Pause first pauses writes on the source and waits until the target has applied all earlier writes, so that none
 	// is lost. The source stays paused afterwards.
-	Pause  bool
-	From   string // the source's address
-	Source Dialer
+	Pause bool
+	// PausesOthers allows that pause to stop databases that are not imported, and the master of a source that is a replica.
+	PausesOthers bool
+	From         string // the source's address
+	Source       Dialer
 	// Interrupted, if not nil, cancels Run, which then unpauses the source.
 	Interrupted context.Context
 }
@@ -137,6 +139,11 @@ func (o Finish) Run() (paused bool, err error) {
 	}
 	if err != nil {
 		return false, fmt.Errorf("the source: %w; %s", err, pauseAdvice)
+	}
+	if !o.PausesOthers {
+		if err := checkPauseScope(all, stage); err != nil {
+			return false, err
+		}
 	}
 	if err := excludeOtherFinishes(all); err != nil {
 		return false, err

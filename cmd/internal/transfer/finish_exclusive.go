@@ -16,7 +16,7 @@ const finishNamePrefix = "larder-import-finish-"
 
 var errOtherFinish = errors.New("another larder import finish is switching over from this source: try again when it has ended")
 
-// excludeOtherFinishes fails if another Finish uses one of the masters. It skips those that refuse the check.
+// excludeOtherFinishes fails if another Finish uses one of the masters, or if a Sentinel monitors one. It skips those that refuse the check.
 func excludeOtherFinishes(all []pausedMaster) error {
 	name := finishNamePrefix + rand.Text()
 	for _, s := range all {
@@ -41,7 +41,7 @@ func (s pausedMaster) awaitNoOtherFinish(ownName string) error {
 		}
 		clients := string(r.text)
 		if strings.Count(clients, " name="+finishNamePrefix) == strings.Count(clients, " name="+ownName) {
-			return nil
+			return checkNoSentinels(clients)
 		}
 		if round == probeRounds {
 			return errOtherFinish

@@ -160,7 +160,7 @@ func FuzzFeed(f *testing.F) {
 // connections. An importer must also notice when another one has advanced the stored offset.
 func TestChunksAreAppliedOnce(t *testing.T) {
 	f, address, end := startFlawed(t)
-	a := &applier{master: &master{}, worker: newWorker(&Target{seed: address}, &Dialer{}, nil), replicationID: func() string { return "history" }}
+	a := &applier{master: &master{}, worker: newWorker(&feed{}, &Target{seed: address}, &Dialer{}, nil), replicationID: func() string { return "history" }}
 	a.stage = psync.Stage{Source: "redis://old:6379", Position: psync.Position{History: "history", Offset: 100}}
 	f.stage = []byte(a.stage.String())
 	const all, each = 60, 40

@@ -18,6 +18,7 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/psync"
+	"github.com/larder-db/larder/server/datadir"
 )
 
 // Existing is the policy for keys that already exist on the target.
@@ -41,6 +42,7 @@ type Import struct {
 	Databases       DatabaseMap // selects and renumbers the source's databases; nil for all
 	Match           string      // if set, only keys that match this glob pattern are imported from a file, and no functions, indexes or feeds
 	Scratch         string      // directory for a log's replay, and for sorting large collections; empty means the temporary directory
+	MaxMemory       int64       // the maxmemory within which a log is replayed; 0 for a fixed limit
 	Identity        string      // file with the age private keys for an encrypted RDB file; empty means that of LARDER_BACKUP_IDENTITY
 	// Progress, if set, is called about once per second.
 	Progress func(step string, read, size uint64, keys int64)
@@ -135,13 +137,13 @@ func (o Import) RunContext(ctx context.Context) (*Imported, error) {
 	skipped := map[string]*unsupported{}
 	path := o.Path
 	if logs != nil {
-		scratch, err := os.MkdirTemp(cmp.Or(o.Scratch, psync.ScratchFolder()), "larder-import-")
+		scratch, err := os.MkdirTemp(cmp.Or(o.Scratch, psync.ScratchFolder()), datadir.ImportPrefix)
 		if err != nil {
 			return nil, fmt.Errorf("cannot create a temporary directory to replay the log: %w; choose another location with --spool; %w", err, ErrRefused)
 		}
 		defer os.RemoveAll(scratch)
 		path = filepath.Join(scratch, "state.rdb")
-		if skipped, m.result.CutOff, err = replayToRDB(logs, scratch, path, indexes, m.reportProgress); err != nil {
+		if skipped, m.result.CutOff, err = replayToRDB(logs, scratch, path, replayBudget(o.MaxMemory), indexes, m.reportProgress); err != nil {
 			return nil, fmt.Errorf("%w; %w", err, ErrRefused)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -48,6 +49,9 @@ func readManifest(dir string) ([]string, error) {
 	found, err := filepath.Glob(filepath.Join(escapeGlob(dir), "*.manifest"))
 	if err != nil {
 		return nil, err
+	}
+	if len(found) > 1 { // a crash leaves the file with which Redis was about to replace its manifest
+		found = slices.DeleteFunc(found, func(path string) bool { return strings.HasPrefix(filepath.Base(path), "temp-") })
 	}
 	if len(found) != 1 {
 		return nil, fmt.Errorf("%s contains %d manifests, expected one: specify the appendonlydir or a single file", dir, len(found))

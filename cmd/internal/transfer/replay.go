@@ -32,28 +32,24 @@ import (
 
 // replay applies the commands of an append-only log to a private engine.
 type replay struct {
-	engine         *engine.Engine
-	batch          engine.Batch
-	out            resp.Writer
-	clock          int64 // timestamp of all entries, in Unix milliseconds
-	index          uint64
-	uncheckpointed int // bytes applied since the last checkpoint
-	err            error
+	engine          *engine.Engine
+	batch           engine.Batch
+	out             resp.Writer
+	clock           int64 // timestamp of all entries, in Unix milliseconds
+	index           uint64
+	uncheckpointed  int // bytes applied since the last checkpoint
+	checkpointBytes int // bytes after which a checkpoint is due
+	err             error
 
+	// isFromRedis is set for a log in several files. A single one may come from larder aof export, whose XADD IDMP keep the ID *.
+	isFromRedis bool
 	db          int
-	queue       []queuedCommand // commands since MULTI
-	queuedBytes int             // size of queue
+	queue       transactionQueue // commands since MULTI
 	inMulti     bool
 	skipped     map[string]*unsupported
 	indexes     *indexTracker
 	feeds       []rdb.Feed       // of the log's snapshot
 	unknownKeys map[keyName]bool // keys that unsupported commands may have changed
-}
-
-// queuedCommand is a command of a transaction, which may select several databases.
-type queuedCommand struct {
-	db   int
-	args [][]byte
 }
 
 // keyName is a key and its database.
@@ -65,26 +61,38 @@ type keyName struct {
 const (
 	replayBatchBytes = 1 << 20
 	replayBatchCalls = 512
-	// replayMemoryBudget limits the memory for data. A checkpoint is taken after every checkpointBytes of commands.
-	replayMemoryBudget  = 1 << 30
-	checkpointBytes     = 256 << 20
-	maxTransactionBytes = 1 << 30
+	// minReplayBudget and maxReplayBudget limit the memory for data.
+	minReplayBudget = 8 << 20
+	maxReplayBudget = 1 << 30
 )
+
+// replayBudget returns the memory for the data of a replay, in a process with the given maxmemory.
+func replayBudget(maxMemory int64) int64 {
+	if maxMemory == 0 {
+		return maxReplayBudget
+	}
+	return min(max(maxMemory/2, minReplayBudget), maxReplayBudget)
+}
 
 // replayToRDB replays logs in the directory scratch, and writes the resulting data to the RDB file rdbPath. skipped
 // lists the unsupported data, and truncated reports that the last log ends in an incomplete command or transaction.
-// Search indexes are recorded in indexes instead of the file.
-func replayToRDB(logs []string, scratch, rdbPath string, indexes *indexTracker, progress func(step string, read uint64)) (skipped map[string]*unsupported, truncated bool, err error) {
+// Search indexes are recorded in indexes instead of the file. budget is the memory for data.
+func replayToRDB(logs []string, scratch, rdbPath string, budget int64, indexes *indexTracker, progress func(step string, read uint64)) (skipped map[string]*unsupported, truncated bool, err error) {
 	quiet := slog.New(slog.DiscardHandler)
 	e, err := engine.Open(engine.Options{
-		Store: store.Options{Dir: filepath.Join(scratch, "store"), Logger: quiet}, Random: rand.Uint64, Budget: replayMemoryBudget, Logger: quiet,
+		Store: store.Options{Dir: filepath.Join(scratch, "store"), Logger: quiet}, Random: rand.Uint64, Budget: budget, Logger: quiet,
 	})
 	if err != nil {
 		return nil, false, err
 	}
 	defer func() { err = errors.Join(err, e.Close()) }()
 	r := &replay{engine: e, clock: time.Now().UnixMilli(), skipped: map[string]*unsupported{}, indexes: indexes, unknownKeys: map[keyName]bool{}}
-	r.batch.Replies = r
+	r.batch.Replies, r.checkpointBytes = r, int(budget/4)
+	if r.queue.file, err = os.Create(filepath.Join(scratch, "transaction")); err != nil {
+		return nil, false, err
+	}
+	defer r.queue.file.Close()
+	r.isFromRedis = len(logs) > 1
 	read := uint64(0)
 	for i, path := range logs {
 		err := r.replayFile(path, func(n int) {
@@ -163,14 +171,16 @@ func (r *replay) replayFile(path string, onRead func(n int)) error {
 			if r.inMulti {
 				err = errTruncated
 			}
-			r.queue, r.inMulti = nil, false
+			r.queue.discard()
+			r.inMulti = false
 			return errors.Join(r.apply(), err)
 		}
 		if err == nil {
 			err = r.handleCommand(args)
 		}
 		if errors.Is(err, errTruncated) {
-			r.queue, r.inMulti = nil, false
+			r.queue.discard()
+			r.inMulti = false
 			return errors.Join(r.apply(), err)
 		}
 		if err != nil {
@@ -280,34 +290,24 @@ func (r *replay) handleCommand(args [][]byte) error {
 		r.inMulti = true
 		return nil
 	case "EXEC":
-		list := r.queue
-		r.queue, r.queuedBytes, r.inMulti = nil, 0, false
-		for _, c := range list {
-			if err := r.execute(c.db, c.args); err != nil {
-				return err
-			}
-		}
-		return nil
+		r.inMulti = false
+		return r.queue.drain(r.execute)
 	case "PING", "PUBLISH", "SPUBLISH", "REPLCONF":
 		return nil
 	}
 	if !r.inMulti {
 		return r.execute(r.db, args)
 	}
-	for _, a := range args {
-		r.queuedBytes += len(a)
-	}
-	if r.queuedBytes > maxTransactionBytes {
-		return fmt.Errorf("a transaction is larger than %d bytes", maxTransactionBytes)
-	}
-	r.queue = append(r.queue, queuedCommand{r.db, args})
-	return nil
+	return r.queue.add(r.db, args)
 }
 
 // execute sends a write command to the engine, ignores a read-only command, and records any other command as
 // unsupported.
 func (r *replay) execute(db int, args [][]byte) error {
 	if r.indexes.replayCommand(db, args) {
+		return nil
+	}
+	if isIdempotencyRecord(args) || r.isFromRedis && isRejectedDuplicate(args) {
 		return nil
 	}
 	if args = withoutStorageHints(args); args == nil {
@@ -317,6 +317,10 @@ func (r *replay) execute(db int, args [][]byte) error {
 		return nil
 	}
 	desc := command.Lookup(args[0])
+	if desc != nil && hasUnknownForm(desc, args) {
+		r.skip(describeUnknownOption(args), db, args)
+		return nil
+	}
 	args, unknown := restorable(desc, args)
 	if unknown == nil && desc != nil && desc.Resolve(args).Flags&command.Write != 0 && !desc.BySHA() {
 		return r.Send(db, args...)
@@ -328,12 +332,17 @@ func (r *replay) execute(db int, args [][]byte) error {
 	if unknown != nil {
 		name = fmt.Sprintf("value of RESTORE (%v)", unknown)
 	}
+	r.skip(name, db, args)
+	return nil
+}
+
+// skip records an unsupported command under a name.
+func (r *replay) skip(name string, db int, args [][]byte) {
 	if r.skipped[name] == nil {
 		r.skipped[name] = &unsupported{first: `""`}
 	}
 	r.skipped[name].count++
 	r.addUnknown(db, args)
-	return nil
 }
 
 // addUnknown marks the first two arguments of a skipped command, which may be keys, as having unknown values.
@@ -391,7 +400,7 @@ func (r *replay) apply() error {
 		return err
 	}
 	r.batch.Reset(2 * replayBatchBytes)
-	if r.uncheckpointed < checkpointBytes || r.err != nil {
+	if r.uncheckpointed < r.checkpointBytes || r.err != nil {
 		return r.err
 	}
 	r.uncheckpointed = 0
@@ -412,7 +421,7 @@ func (r *replay) Begin(int) enginereply.Writer {
 }
 
 // End implements engine.Replies. The log's commands succeeded on the source, so an error reply fails the replay, unless
-// the source had the same error or the command uses a key with an unknown value.
+// the source had the same error, or the command uses an unknown option or a key with an unknown value.
 func (r *replay) End(i int) {
 	if r.out.Errors() == 0 || r.err != nil {
 		return
@@ -425,7 +434,10 @@ func (r *replay) End(i int) {
 			return
 		}
 	}
-	if why := encodedDivergence(r.out.Buf); why != "" {
+	switch why := encodedDivergence(r.out.Buf); {
+	case isUnknownOption(why):
+		r.skip(describeUnknownOption(args), db, args)
+	case why != "":
 		r.err = fmt.Errorf("%.100q cannot be replayed: %s", args, why)
 	}
 }

@@ -43,6 +43,7 @@ func TestAOFManifestParsing(t *testing.T) {
 			t.Fatal(err)
 		}
 		write(t, dir, "a.manifest", text)
+		write(t, dir, "temp-a.manifest", "file left.aof seq 9 type i\n")
 		files, err := findLogs(dir)
 		var names []string
 		for _, f := range files {
@@ -60,7 +61,7 @@ func replayed(t *testing.T, log string) (keys []string, left map[string]*unsuppo
 	t.Helper()
 	dir := t.TempDir()
 	to := filepath.Join(dir, "out.rdb")
-	left, cutOff, err = replayToRDB([]string{write(t, dir, "log.aof", log)}, dir, to, newIndexTracker(nil), func(string, uint64) {})
+	left, cutOff, err = replayToRDB([]string{write(t, dir, "log.aof", log)}, dir, to, minReplayBudget, newIndexTracker(nil), func(string, uint64) {})
 	if err != nil {
 		return nil, nil, false, err
 	}
@@ -90,6 +91,8 @@ func log(commands ...string) string {
 // TestReplayAOF checks the keys that result from replaying an AOF. A truncated command or transaction is dropped and reported, unknown
 // commands are skipped, and failing commands or malformed input are errors.
 func TestReplayAOF(t *testing.T) {
+	value := strings.Repeat("x", replayBatchBytes)
+	large := log("MULTI", "SET a "+value, "SELECT 1", "SET a "+value, "SET b 1")
 	for _, c := range []struct {
 		name, log    string
 		keys, left   int
@@ -99,8 +102,12 @@ func TestReplayAOF(t *testing.T) {
 		{name: "time stamps", log: "#TS:1797780000\r\n" + log("SET a 1"), keys: 1},
 		{name: "a transaction", log: log("MULTI", "SET a 1", "SET b 1", "EXEC"), keys: 2},
 		{name: "half a transaction", log: log("SET a 1", "MULTI", "SET b 1"), keys: 1, cutOff: true},
+		{name: "large transactions", log: large + log("DEL a", "EXEC", "MULTI", "SET c 1", "EXEC"), keys: 3},
+		{name: "half a large transaction", log: log("SET c 1") + large, keys: 1, cutOff: true},
 		{name: "half a command", log: log("SET a 1") + "*2\r\n$3\r\nDE", keys: 1, cutOff: true},
 		{name: "unknown commands", log: log("SET b 1", "TS.ADD a . 1", "TS.ADD a . 2", "RENAME a c", "SET c 1"), keys: 1, left: 1},
+		{name: "unknown options", log: log("SET a 1", "SET b 1", "SET b 2 LATER", "XGROUP LATER s g", "INCR c LATER"), keys: 1, left: 3},
+		{name: "the state of IDMP", log: log("XADD s 1-0 f v", "XIDMPRECORD s producer message 1-0"), keys: 1},
 		{name: "a failing command", log: log("LPUSH a 1", "INCR a"), fail: true},
 		{name: "database out of range", log: log("SELECT 128", "SET a 1"), fail: true},
 		{name: "not an AOF", log: "*1\r\nhello\r\n", fail: true},
@@ -157,7 +164,7 @@ func TestReplayKeepsTimestamps(t *testing.T) {
 		"XADD stream 5-1 f v", "XGROUP CREATE stream group 0", fmt.Sprintf("XCLAIM stream group worker 0 5-1 TIME %d RETRYCOUNT 1 FORCE JUSTID LASTID 5-1", delivered))
 	text += string(replyio.AppendCommand(nil, []byte("EVAL"), []byte("return redis.call('SETEX', KEYS[1], 100, 'v')"), []byte("1"), []byte("script")))
 	to := filepath.Join(dir, "out.rdb")
-	if _, _, err := replayToRDB([]string{write(t, dir, "log.aof", text)}, dir, to, newIndexTracker(nil), func(string, uint64) {}); err != nil {
+	if _, _, err := replayToRDB([]string{write(t, dir, "log.aof", text)}, dir, to, minReplayBudget, newIndexTracker(nil), func(string, uint64) {}); err != nil {
 		t.Fatal(err)
 	}
 	in, err := os.Open(to)

@@ -219,8 +219,16 @@ func (s *Settings) syncSettings(old, here *conn, only keyspace.DatabaseSet) erro
 		if err != nil {
 			return fmt.Errorf("CONFIG GET %s: %w", name, err)
 		}
+		keepsPolicy := false
+		if name == "maxmemory-policy" && own == defaultPolicy && there != own {
+			if keepsPolicy, err = statesDefaultPolicy(here); err != nil {
+				return err
+			}
+		}
 		switch {
 		case there == "":
+		case keepsPolicy:
+			s.warn("%s is %q on the source, but the target keeps %q, which was set explicitly", name, there, own)
 		case name == "maxmemory-policy" && !only.IsZero():
 			err = s.setDatabasePolicies(here, only, there, own)
 		case own == there:
@@ -242,6 +250,15 @@ func (s *Settings) syncSettings(old, here *conn, only keyspace.DatabaseSet) erro
 		}
 	}
 	return nil
+}
+
+// statesDefaultPolicy reports whether the target has its maxmemory-policy of noeviction by an operator's choice.
+func statesDefaultPolicy(here *conn) (bool, error) {
+	r, err := here.callStrings("INFO", "server")
+	if err != nil {
+		return false, fmt.Errorf("INFO: %w", err)
+	}
+	return infoField(string(r.text), "larder_stated_policy") == defaultPolicy, nil
 }
 
 // mergeFlags returns own with the letters of more that it lacks.

@@ -42,10 +42,10 @@ const spreadWorkers = 48
 
 // newSpreader returns a spreader for the stream of master m, with the given number of workers. offsets holds the offset
 // in each slot's stage, and is updated in place.
-func newSpreader(to *Target, d *Dialer, offsets []uint64, m *master, workers int, refreshSem chan struct{}) *spreader {
+func newSpreader(from *feed, to *Target, d *Dialer, offsets []uint64, m *master, workers int, refreshSem chan struct{}) *spreader {
 	x := &spreader{master: m, offsets: offsets, bySlot: make([]*slotChunk, keyspace.SlotCount)}
 	for range workers {
-		x.workers = append(x.workers, newWorker(to, d, refreshSem))
+		x.workers = append(x.workers, newWorker(from, to, d, refreshSem))
 	}
 	return x
 }

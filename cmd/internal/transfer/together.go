@@ -24,10 +24,10 @@ func (f *follower) newAppliers() (all []*applier, err error) {
 		stream.master, stream.defaults, stream.scope = m, defaults, f.newStreamScope()
 		a := &applier{feed: stream, link: m.link, replicationID: m.link.History, stage: m.stage, master: m, indexes: f.indexes, claims: f.claims, libraries: libraries}
 		if offsets == nil {
-			a.worker = newWorker(f.target, &f.importDialer, nil)
+			a.worker = newWorker(stream, f.target, &f.importDialer, nil)
 		} else {
 			stream.maxBytes, stream.maxCommands = max(spreadBytes/len(f.masters), maxChunkBytes), max(spreadCommands/len(f.masters), maxChunkCommands)
-			a.spread = newSpreader(f.target, &f.importDialer, offsets, m, max(spreadWorkers/len(f.masters), 1), refreshSem)
+			a.spread = newSpreader(stream, f.target, &f.importDialer, offsets, m, max(spreadWorkers/len(f.masters), 1), refreshSem)
 		}
 		all = append(all, a)
 	}

@@ -185,3 +185,41 @@ func TestImportOfValkeysDistantFieldDeadlines(t *testing.T) {
 		}
 	}
 }
+
+func TestPolygonSearchesMatchValkey(t *testing.T) {
+	t.Parallel()
+	_, larder := startLarder(t)
+	valkey := redistest.Valkey.Start(t).Dial()
+	random := rand.New(rand.NewPCG(1, 2))
+	compare := func(line string) {
+		t.Helper()
+		if got, want := larder.Do(strings.Fields(line)...), valkey.Do(strings.Fields(line)...); got != want {
+			t.Fatalf("%.300s:\ngot  %.500q\nwant %.500q", line, got, want)
+		}
+	}
+	for round := range 60 {
+		longitude, latitude, size := random.Float64()*300-150, random.Float64()*120-60, []float64{0.01, 1, 20}[round%3]
+		point := func() string {
+			return fmt.Sprintf(" %f %f", longitude+size*random.Float64(), latitude+size*random.Float64())
+		}
+		members, count := "", 3+random.IntN(6)
+		for i := range 50 {
+			members += fmt.Sprint(point(), " m", i)
+		}
+		polygon := fmt.Sprint(" BYPOLYGON ", count)
+		for range count {
+			polygon += point()
+		}
+		compare("GEOADD geo" + members)
+		compare("GEOSEARCH geo" + polygon + " ASC WITHDIST")
+		compare("GEOSEARCH geo COUNT 3" + polygon)
+		compare("GEOSEARCHSTORE found geo" + polygon + " DESC COUNT 9")
+		compare("ZRANGE found 0 -1")
+	}
+	for _, options := range []string{
+		"BYPOLYGON 2 0 0 1 1", "BYPOLYGON 4 0 0 1 1 1 0", "BYPOLYGON x 0 0 1 1 1 0", "BYPOLYGON 3 0 0 1 1 1 90",
+		"FROMLONLAT 0 0 BYPOLYGON 3 0 0 1 1 1 0", "BYPOLYGON 3 0 0 1 1 1 0 BYRADIUS 1 km",
+	} {
+		compare("GEOSEARCH geo " + options)
+	}
+}

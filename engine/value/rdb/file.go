@@ -119,6 +119,9 @@ func NewFile(in io.Reader) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
+	if bytes.HasPrefix(magic, []byte(valkeyCompressedMagic)) {
+		return nil, errValkeyCompressed
+	}
 	digits, redis := bytes.CutPrefix(magic, []byte("REDIS"))
 	if !redis {
 		digits, f.valkey = bytes.CutPrefix(magic, []byte("VALKEY"))
@@ -285,6 +288,9 @@ func (f *File) readKeyValue(typ byte) (err error) {
 		}
 	case typ == typeBitmap && f.Version >= bitmapVersion && !f.valkey:
 		return f.readBitmapPart()
+	case f.valkey && laterValkeyTypes[typ] != "":
+		return fmt.Errorf("%w: key %.100q is %s, which cannot be skipped: delete it in Valkey, or replace it by another type",
+			ErrUnknown, f.item.Key, laterValkeyTypes[typ])
 	case !known || f.valkey && typ > typeHashTTLRC:
 		return fmt.Errorf("%w: type %d of version %d, of key %.100q", ErrUnknown, typ, f.Version, f.item.Key)
 	case fr.unsupportedName != "":

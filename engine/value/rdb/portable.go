@@ -47,6 +47,8 @@ func portableBody(body []byte, version uint16) (_ []byte, err error) {
 		body = body[w.pos-1:]
 	case typ == typeHashTTLRC:
 		return convertBody(body[1:], typeValkeyHashTTL)
+	case laterValkeyTypes[typ] != "":
+		return nil, fmt.Errorf("%w: %s", ErrUnknown, laterValkeyTypes[typ])
 	case typ > typeHashTTLRC:
 		return nil, fmt.Errorf("%w: object type %d of version %d", ErrUnknown, typ, version)
 	}

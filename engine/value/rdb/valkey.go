@@ -10,6 +10,17 @@ import (
 // Valkey shares the formats of Redis up to 7.2, and refuses the later versions. Valkey 9 has its own version for hashes with
 // deadlines (valkeyFields). Its JSON module reads documents as text. It has no counterpart of the other later types.
 
+// laterValkeyTypes describes the types of later versions of Valkey, which Larder cannot read.
+var laterValkeyTypes = map[byte]string{
+	23: "a path hash of Valkey 9.2",
+	24: "a set with member TTLs of Valkey 10",
+}
+
+// valkeyCompressedMagic begins a file that Valkey 9.2 has compressed as a whole.
+const valkeyCompressedMagic = "VCS"
+
+var errValkeyCompressed = fmt.Errorf("%w: Valkey has compressed the whole file: run CONFIG SET rdbcompression no there, and save it again", ErrUnknown)
+
 // isSharedWithValkey reports whether Redis and Valkey both read the part as it is.
 func (p Part) isSharedWithValkey() bool {
 	if p.typ == typeModule {

@@ -255,6 +255,9 @@ func infoServer(f *infoSnapshot, b *infoText) {
 		slices.Sort(repeated)
 		b.text("larder_repeated_directives", strings.Join(repeated, ","))
 	}
+	if f.config.MaxMemoryPolicy == config.NoEviction && f.host.IsPolicyStated() { // larder import finish then keeps it
+		b.text("larder_stated_policy", f.config.MaxMemoryPolicy.String())
+	}
 }
 
 // availabilityZone returns the zone that the node reports to clients, or "".

@@ -81,6 +81,8 @@ type Node interface {
 	SuspectReplicas()
 	// IsCopy reports whether the files of the data directory were copied since the node last ran.
 	IsCopy() bool
+	// RenewOriginal makes IsCopy true for all earlier copies, even if they are put back into the existing files.
+	RenewOriginal()
 	// Fatal reports an error that must terminate the process.
 	Fatal(error)
 }

@@ -92,6 +92,7 @@ func (m *Member) notePeerProgress(from metadata.NodeID, p control.Progress) {
 // recordProgress takes steps and saves those of the peers, until ctx ends. The cluster must have accepted this start. An idle cluster
 // causes no writes.
 func (m *Member) recordProgress(ctx context.Context) {
+	defer m.node.RenewOriginal() // for the entries since the last step
 	var lastApplied uint64
 	for range background.Every(ctx, stepInterval, nil) {
 		var applied uint64
@@ -111,6 +112,7 @@ func (m *Member) recordProgress(ctx context.Context) {
 			}
 		})
 		if isSaved && hasAdvanced {
+			m.node.RenewOriginal()
 			lastApplied, saved = applied, m.state.Load()
 			m.progress.report(control.Progress{Generation: saved.Generation, Steps: saved.Steps})
 		}

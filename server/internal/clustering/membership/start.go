@@ -21,6 +21,8 @@ import (
 type startState struct {
 	facts startup.Facts
 	files startup.RedisFiles
+	// importVersions has the versions of the files at the beginning of their import.
+	importVersions []string
 	// discarded has the IDs of the clusters that this start has discarded, or the nodes that have elected this one. They had no data,
 	// so their backups do not count.
 	discarded []string
@@ -81,6 +83,8 @@ func (m *Member) loadDirectory(v *config.Values, alone bool) (err error) {
 	f := startup.Facts{
 		Directory:      m.classifyDirectory(v, alone),
 		Files:          m.start.files.State,
+		FilesAreOld:    m.start.files.AreOld(m.state.Load().ImportedFiles),
+		InRedisCluster: m.start.files.ClusterPeer != "",
 		WasCalled:      m.state.Load().WasCalled,
 		Joins:          v.Cluster.Join != "" && !NamesItself(v),
 		NamesItself:    NamesItself(v),
@@ -203,6 +207,11 @@ func (m *Member) decide() (startup.Step, error) {
 	switch {
 	case errors.Is(err, startup.ErrRestoring):
 		err = fmt.Errorf("backup %s: %w", m.ID.Restoring, err)
+	case errors.Is(err, startup.ErrFilesOfCluster):
+		err = fmt.Errorf("%w redis://%s --to HOST:PORT (if that cluster is gone, move %s away)",
+			err, m.start.files.ClusterPeer, m.config.Load().RedisFiles.ClusterConfig)
+	case errors.Is(err, startup.ErrFilesBesideData):
+		err = fmt.Errorf("%w (%s)", err, m.start.files.Names())
 	case err != nil && m.start.detail != "":
 		err = fmt.Errorf("%w (%s)", err, m.start.detail)
 	}
@@ -256,6 +265,7 @@ func (m *Member) saveProvisional(v *config.Values, provisional bool) error {
 
 // beginImport marks the data as provisional until FinishImport.
 func (m *Member) beginImport(v *config.Values) error {
+	m.start.importVersions = m.start.files.Versions()
 	m.importing.Store(true)
 	return m.saveProvisional(v, true)
 }
@@ -270,6 +280,11 @@ func (m *Member) PendingImport() string {
 
 // FinishImport makes the imported data permanent, and lets other nodes join.
 func (m *Member) FinishImport() error {
+	versions := startup.FindRedisFiles(m.config.Load()).Versions()
+	if !slices.Equal(versions, m.start.importVersions) {
+		return fmt.Errorf("%w (they have changed during the import)", startup.ErrFilesInUse)
+	}
+	m.updateState(func(s *datadir.MemberState) { s.ImportedFiles = versions }) // for files that cannot be renamed
 	if err := m.node.SyncLog(); err != nil {
 		return err
 	}

@@ -141,7 +141,10 @@ func (m *Manager) warnOfIgnored() {
 // Run completes what Start could not do. It returns once the metadata has all shared directives, or ctx ends.
 func (m *Manager) Run(ctx context.Context) {
 	for range background.Every(ctx, retryInterval, nil) {
-		if m.catchUp(ctx) && m.storePending(background.Shortly(ctx, changeTimeout)) == nil {
+		if !m.catchUp(ctx) || m.storePending(background.Shortly(ctx, changeTimeout)) != nil {
+			continue
+		}
+		if m.storeStatement(background.Shortly(ctx, changeTimeout)) == nil {
 			break
 		}
 	}
@@ -335,6 +338,7 @@ func (m *Manager) Set(pairs []config.Pair, local bool) error {
 
 func (m *Manager) setLocked(ctx context.Context, pairs []config.Pair, local bool, next *config.Values) error {
 	before, after := valuesNamed(m.config.Load(), pairs), valuesNamed(next, pairs)
+	addStatement(after)
 	if err := m.cluster.ChangeSettings(ctx, metadata.ChangeSettings{Values: after}); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@
 //   - A node creates a cluster only if no peer, caller, backup or directive shows that one exists.
 //   - A node on its own does not serve while another cluster claims it, or is listed in cluster-join.
 //   - Redis's files are imported into an unused database, or the node exits. They are never imported into other data.
+//   - A node on its own does not serve beside files of Redis that may be newer, nor in place of one node of a Redis Cluster.
 //   - Only a directory that holds no data, or an unfinished import, is discarded.
 package startup
 
@@ -98,6 +99,10 @@ type Facts struct {
 	Directory Directory
 	Contents  Contents
 	Files     Files
+	// FilesAreOld means that Redis has not written the files since this node imported them, or that they are Larder's own export.
+	FilesAreOld bool
+	// InRedisCluster means that the directory was that of one of several nodes of a Redis Cluster.
+	InRedisCluster bool
 	// WasCalled means that a cluster has dialed this address during an earlier run.
 	WasCalled bool
 
@@ -192,6 +197,11 @@ var (
 		"set appendonly yes to import it, or move it away")
 	ErrFilesOfJoiner = errors.New("the data directory has files of Redis, which only the first node of a new cluster imports: " +
 		"move them away, and load them with larder import unless the cluster has their data")
+	ErrFilesOfCluster = errors.New("the data directory belongs to one of several nodes of a Redis Cluster, which Larder cannot replace one by one: " +
+		"start Redis again, start Larder with an empty dir, and copy the whole cluster with larder import")
+	ErrFilesBesideData = errors.New("the data directory has a database of Larder, and files of Redis that may be newer. " +
+		"To serve Redis's data, stop Redis, move its files to an empty directory, and start with that as dir. " +
+		"To serve Larder's data, move them away")
 )
 
 // Decide returns the next step of a starting node. The error is set if and only if the step is Exit.
@@ -226,6 +236,8 @@ func decideNew(f Facts) (Step, error) {
 		return Exit, ErrExpect
 	case f.ShardsNeedClusterMode && !onlyJoins:
 		return Exit, ErrShards
+	case f.InRedisCluster && !f.Joins && !f.NamesItself && !f.Restores: // even without data, each node would grant the same locks
+		return Exit, ErrFilesOfCluster
 	}
 	if imports {
 		if err := checkImport(f); err != nil {
@@ -286,6 +298,8 @@ func decideFounding(f Facts) (Step, error) {
 // checkImport returns why a node cannot import the files that it has.
 func checkImport(f Facts) error {
 	switch {
+	case f.InRedisCluster:
+		return ErrFilesOfCluster
 	case f.Files == InUse:
 		return ErrFilesInUse
 	case f.Joins && f.Expect == 0:
@@ -309,6 +323,8 @@ func decideAlone(f Facts) (Step, error) {
 		return Discard, nil
 	case belongsElsewhere && f.Contents != HasData && f.Files == NoFiles:
 		return Discard, nil
+	case f.Files != NoFiles && !imports && !f.FilesAreOld:
+		return Exit, ErrFilesBesideData
 	}
 	if imports {
 		if err := checkImport(f); err != nil {

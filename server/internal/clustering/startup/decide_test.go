@@ -76,6 +76,9 @@ func allFacts() []Facts {
 	all = slices.DeleteFunc(all, func(f Facts) bool { return f.NamesItself && (f.Joins || f.Expect > 0 || !f.HasClusterPort) })
 	all = vary(all, func(f *Facts) *bool { return &f.Restores }, false, true)
 	all = vary(all, func(f *Facts) *bool { return &f.BacksUp }, false, true)
+	all = vary(all, func(f *Facts) *bool { return &f.FilesAreOld }, false, true)
+	all = vary(all, func(f *Facts) *bool { return &f.InRedisCluster }, false, true)
+	all = slices.DeleteFunc(all, func(f Facts) bool { return f.FilesAreOld && (f.Files != Loadable || f.InRedisCluster) })
 	return vary(all, func(f *Facts) *bool { return &f.ShardsNeedClusterMode }, false, true)
 }
 
@@ -122,6 +125,10 @@ func violation(f Facts, w world, steps []Step) string {
 		return "a node that expects others serves without any"
 	case last == Import && (!isUnused || f.Files != Loadable):
 		return "files are imported into data, or without being loadable"
+	case f.InRedisCluster && (last == Import || serves && founds && !f.Joins && !f.Restores):
+		return "a node serves in place of one node of a Redis Cluster"
+	case last == Continue && keepsAlone && f.Files != NoFiles && !f.FilesAreOld:
+		return "a node serves beside files that may be newer"
 	case last == Import && asksPeers && f.Expect > 1 && w.peers != AllNew:
 		return "files are imported while another node may have some"
 	case f.Files != NoFiles && !f.Restores && (last == Continue && isUnused || last == Join && f.Directory == Empty):
@@ -157,7 +164,10 @@ func TestCommonStarts(t *testing.T) {
 		"single node":        {facts: Facts{Directory: Alone, HasClusterPort: true, BacksUp: true}, steps: []Step{Continue}},
 		"Redis's volume":     {facts: Facts{Files: Loadable}, steps: []Step{Found, Import}},
 		"files added later":  {Facts{Directory: Alone, Files: Loadable}, world{contents: Unused}, []Step{Inspect, Import}, nil},
-		"stale files":        {Facts{Directory: Alone, Files: Loadable}, world{contents: Emptied}, []Step{Inspect, Continue}, nil},
+		"stale files":        {Facts{Directory: Alone, Files: Loadable, FilesAreOld: true}, world{contents: Emptied}, []Step{Inspect, Continue}, nil},
+		"second move":        {Facts{Directory: Alone, Files: Loadable}, world{contents: HasData}, []Step{Inspect, Exit}, ErrFilesBesideData},
+		"Redis Cluster":      {Facts{InRedisCluster: true}, world{}, []Step{Exit}, ErrFilesOfCluster},
+		"left by a cluster":  {facts: Facts{Directory: Alone, InRedisCluster: true}, steps: []Step{Continue}},
 		"interrupted import": {Facts{Directory: Provisional, Files: Loadable}, world{contents: HasData}, []Step{Inspect, Discard, Found, Import}, nil},
 		"missing volume":     {Facts{BacksUp: true}, world{backups: HasBackups}, []Step{ListBackups, Exit}, ErrHasBackups},
 		"first node":         {Facts{HasClusterPort: true}, world{called: No}, []Step{Listen, Found, Continue}, nil},

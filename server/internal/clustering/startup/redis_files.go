@@ -7,9 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -18,30 +18,32 @@ type RedisFiles struct {
 	State Files
 	// Current is the path of the file or the directory that has Redis's data, if State is Loadable.
 	Current string
+	// ClusterPeer is the address of another node of the Redis Cluster to which the directory belonged, or "".
+	ClusterPeer string
 
 	paths []string
 }
 
-// FindRedisFiles looks for the files that dbfilename, appenddirname and appendfilename name.
+// FindRedisFiles looks for the files that dbfilename, appenddirname, appendfilename and cluster-config-file name.
 func FindRedisFiles(v *config.Values) (files RedisFiles) {
-	var rdb, aof string
-	if path := filepath.Join(v.Dir, v.Text("dbfilename")); hasContent(path) {
-		rdb, files.paths = path, append(files.paths, path)
+	files.ClusterPeer = findClusterPeer(v)
+	var dump, aof string
+	if path := filepath.Join(v.Dir, v.RedisFiles.RDB); hasContent(path) {
+		dump, files.paths = path, append(files.paths, path)
 	}
-	name := v.Text("appendfilename")
-	if path := filepath.Join(v.Dir, name); hasContent(path) { // before Redis 7.0
+	if path := filepath.Join(v.Dir, v.RedisFiles.AOF); hasContent(path) { // before Redis 7.0
 		aof, files.paths = path, append(files.paths, path)
 	}
-	if path := filepath.Join(v.Dir, v.Text("appenddirname")); path != filepath.Clean(v.Dir) && hasManifest(path) {
+	if path := filepath.Join(v.Dir, v.RedisFiles.AOFDir); path != filepath.Clean(v.Dir) && hasManifest(path) {
 		aof, files.paths = path, append(files.paths, path)
 	}
 	switch {
 	case len(files.paths) == 0:
-	case isRedisRunningIn(v.Dir):
+	case isRedisRunningIn(v.Dir), slices.ContainsFunc(files.regularFiles(), isOpenForWriting):
 		files.State = InUse
 	case aof == "":
-		files.State, files.Current = Loadable, rdb
-	case v.AppendOnly && (v.HasAppendOnly || rdb == ""):
+		files.State, files.Current = Loadable, dump
+	case v.AppendOnly && (v.HasAppendOnly || dump == ""):
 		files.State, files.Current = Loadable, aof
 	default: // even with appendonly no: Redis may have had yes from its arguments or CONFIG SET, and a copy changes the files' times
 		files.State = Ambiguous
@@ -59,29 +61,61 @@ func hasManifest(dir string) bool {
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasSuffix(e.Name(), ".manifest") })
 }
 
-// isRedisRunningIn reports whether dir is the working directory of a Redis or a Valkey, which take no lock. It sees only the
-// processes that /proc shows to this user. Larder itself can run under Redis's name.
-func isRedisRunningIn(dir string) bool {
-	own, err := os.Stat(dir)
+// regularFiles returns the paths of the files, including those in the directory of the AOF.
+func (files RedisFiles) regularFiles() (paths []string) {
+	for _, path := range files.paths {
+		entries, err := os.ReadDir(path)
+		if err != nil {
+			paths = append(paths, path)
+		}
+		for _, e := range entries {
+			if e.Type().IsRegular() {
+				paths = append(paths, filepath.Join(path, e.Name()))
+			}
+		}
+	}
+	return paths
+}
+
+// Versions returns a text for each file, which changes when the file is written.
+func (files RedisFiles) Versions() (versions []string) {
+	for _, path := range files.regularFiles() {
+		versions = append(versions, versionOf(path))
+	}
+	return versions
+}
+
+func versionOf(path string) string {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err.Error()
+	}
+	return fmt.Sprintf("%s %d %d", info.Name(), info.Size(), info.ModTime().UnixNano())
+}
+
+// AreOld returns Facts.FilesAreOld. imported is the result of Versions at the node's import, if it has had one.
+func (files RedisFiles) AreOld(imported []string) bool {
+	mayBeNewer := func(path string) bool { return !slices.Contains(imported, versionOf(path)) && !isExport(path) }
+	return files.State != InUse && !slices.ContainsFunc(files.regularFiles(), mayBeNewer)
+}
+
+// isExport reports whether a file is an RDB file that Larder has written.
+func isExport(path string) bool {
+	in, err := os.Open(path)
 	if err != nil {
 		return false
 	}
-	processes, _ := os.ReadDir("/proc")
-	for _, p := range processes {
-		pid, err := strconv.Atoi(p.Name())
-		if err != nil || pid == os.Getpid() || pid == os.Getppid() {
-			continue
-		}
-		name, _ := os.ReadFile(filepath.Join("/proc", p.Name(), "comm")) // the process may have exited
-		if !slices.Contains([]string{"redis-server\n", "valkey-server\n"}, string(name)) {
-			continue
-		}
-		if theirs, err := os.Stat(filepath.Join("/proc", p.Name(), "cwd")); err == nil && os.SameFile(own, theirs) {
-			return true
-		}
+	defer in.Close()
+	f, err := rdb.NewFile(in)
+	if err != nil {
+		return false
 	}
-	return false
+	_, _ = f.Next() // the auxiliary fields precede the first item
+	return f.FromLarder
 }
+
+// Names lists the files for a message.
+func (files RedisFiles) Names() string { return strings.Join(files.paths, ", ") }
 
 // SetAside renames the files, so that a job which copies them fails instead of saving stale data. Current gets the suffix
 // .imported if imported is set, and all others get .ignored. It overwrites nothing, and leaves the files of a running Redis alone.

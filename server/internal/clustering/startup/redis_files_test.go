@@ -3,6 +3,7 @@ package startup
 import (
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -65,5 +66,55 @@ func TestSetAsideOverwritesNothing(t *testing.T) {
 	}
 	if left := findIn(t, dir, ""); left.State != NoFiles {
 		t.Errorf("got %+v afterwards, want no files", left)
+	}
+}
+
+func TestFindClusterPeer(t *testing.T) {
+	const own = "aa 10.0.0.1:6379@16379 myself,master - 0 0 1 connected 0-100\nvars currentEpoch 2 lastVoteEpoch 0\n"
+	for text, want := range map[string]string{
+		own: "",
+		own + "bb 10.0.0.2:6379@16379,,shard-id=cc master - 0 0 2 connected 101-16383\n": "10.0.0.2:6379",
+		"bb 10.0.0.3:6380@16380 slave aa 0 0 1 connected\n" + own:                        "10.0.0.3:6380",
+		"this file has many words, but none about any nodes\n":                           "",
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, "nodes-6379.conf"), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := findIn(t, dir, "--cluster-config-file nodes-6379.conf").ClusterPeer; got != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestFilesAreOldUntilTheyAreWritten(t *testing.T) {
+	dir := t.TempDir()
+	files := findIn(t, dir, "", manifest)
+	imported := files.Versions()
+	if files.AreOld(nil) || !files.AreOld(imported) {
+		t.Errorf("old without an import: %t, and after it: %t; want false and true", files.AreOld(nil), files.AreOld(imported))
+	}
+	if findIn(t, dir, "", "appendonlydir/appendonly.aof.2.incr.aof").AreOld(imported) {
+		t.Error("the files count as old after Redis has added one")
+	}
+}
+
+// A Redis in another PID namespace shows only by its open file.
+func TestOpenLogIsInUse(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs leases")
+	}
+	const incremental = "appendonlydir/appendonly.aof.1.incr.aof"
+	dir := t.TempDir()
+	findIn(t, dir, "", manifest, incremental)
+	for flag, want := range map[int]Files{os.O_RDONLY: Loadable, os.O_WRONLY: InUse} {
+		f, err := os.OpenFile(filepath.Join(dir, incremental), flag, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := findIn(t, dir, "").State; got != want {
+			t.Errorf("open with the flag %d: got the state %d, want %d", flag, got, want)
+		}
+		f.Close()
 	}
 }

@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"crypto/rand"
 	"errors"
 	"log/slog"
 	"os"
@@ -11,7 +12,6 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/datadir"
 )
 
 // claimingNode is the part of a Node that claims need.
@@ -24,7 +24,7 @@ func (claimingNode) ID() string              { return "node" }
 func (claimingNode) ClusterID() string       { return testCluster }
 func (claimingNode) Origin() metadata.Origin { return metadata.Origin{} }
 func (claimingNode) View() *metadata.View    { return nil }
-func (claimingNode) NewToken() string        { return datadir.RandomHex() }
+func (claimingNode) NewToken() string        { return rand.Text() }
 func (n claimingNode) Now() time.Time        { return *n.now }
 
 func must(t *testing.T, err error) {

@@ -1,0 +1,63 @@
+package transfer
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/larder-db/larder/internal/psync"
+)
+
+// The pause of a switchover stops all writers of a server for good. Finish refuses before it pauses one whose writers have not
+// all been moved, or whose pause would not last.
+
+// checkPauseScope fails if the pause would stop the writes to more than the source's imported databases.
+func checkPauseScope(all []pausedMaster, stage *psync.Stage) error {
+	if fromCluster(stage) { // its masters have only database 0, and are all imported
+		return nil
+	}
+	s := all[0]
+	if s.replica != nil {
+		return fmt.Errorf("%w: the source is a replica, so only a pause of its master %s would stop the writes: "+
+			"pass --pause-source to pause that for good, or --no-pause-source for a rehearsal", ErrRefused, s.RemoteAddr())
+	}
+	selected, err := ParseDatabaseMap(stage.Databases)
+	if err != nil || selected == nil {
+		return err
+	}
+	s.deadline = time.Now().Add(catchUpTimeout)
+	r, err := s.callStrings("INFO", "keyspace")
+	if err != nil {
+		return fmt.Errorf("the source: %w; %s", err, pauseAdvice)
+	}
+	others := parseKeyspaceInfo(string(r.text))
+	maps.DeleteFunc(others, func(db int, counts keyCounts) bool {
+		_, isSelected := selected[db]
+		return isSelected || counts.keys == 0
+	})
+	if len(others) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: the pause would also stop the source's databases %v, which have keys and are not imported: "+
+		"stop the writers of the imported ones yourself and pass --no-pause-source, or pass --pause-source to pause all for good",
+		ErrRefused, slices.Sorted(maps.Keys(others)))
+}
+
+// sentinelClient matches the line of CLIENT LIST for the connection on which a Sentinel sends its commands, and captures the host.
+var sentinelClient = regexp.MustCompile(` addr=(\S+):\d+ .*name=sentinel-[0-9a-f]{8}-cmd `)
+
+// checkNoSentinels fails if a CLIENT LIST shows a Sentinel. It would take the paused master for dead, and promote a replica.
+func checkNoSentinels(clients string) error {
+	var hosts []string
+	for _, match := range sentinelClient.FindAllStringSubmatch(clients, -1) {
+		hosts = append(hosts, match[1])
+	}
+	if hosts == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: Sentinel would answer the pause with a failover, after which the source accepts writes again: "+
+		"run SENTINEL REMOVE with the master's name on each Sentinel (at %s), and try again", ErrRefused, strings.Join(hosts, ", "))
+}

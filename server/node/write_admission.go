@@ -34,7 +34,7 @@ func (sh *Shard) Refuse(desc *command.Command) string {
 		if !d.OutOfDisk(&s) {
 			sh.draining.disk.reset()
 		} else if desc.Has(command.Drains) {
-			w.DrainStart = sh.draining.disk.atDiskUsage(d.Charged)
+			w.DrainStart = sh.draining.disk.atUsage(d.Charged)
 		}
 	}
 	if (s.CheckpointsFail || s.Reserve.InUse) && desc.Has(command.FreesSpace) {

@@ -38,7 +38,7 @@ type startRise struct {
 	dequeuedAt int64 // keyspace.Keyspace.DequeuedAt when it began
 }
 
-// observe is at for a poll of a database, which may precede the last admitted writes.
+// observe is at for a poll, which may precede the last admitted writes.
 func (d *drainStart) observe(size, dequeuedAt int64) {
 	if d.bytes.Load() == 0 {
 		d.rise.Store(&startRise{time.Now().Add(maxStartRise), dequeuedAt})
@@ -50,16 +50,6 @@ func (d *drainStart) observe(size, dequeuedAt int64) {
 	d.rise.Store(nil)
 	d.at(size)
 }
-
-// atDiskUsage is at for the disk. Draining does not end its rise: the batches that were held at the bound are proposed together with
-// the first commands that drain.
-func (d *drainStart) atDiskUsage(charged int64) int64 {
-	d.observe(charged, 0)
-	return d.bytes.Load()
-}
-
-// isRising reports whether there is a start, and it may still rise.
-func (d *drainStart) isRising() bool { return d.bytes.Load() != 0 && d.rise.Load() != nil }
 
 // at returns the start, given the current size.
 func (d *drainStart) at(size int64) int64 {
@@ -79,10 +69,48 @@ func (d *drainStart) reset() {
 	}
 }
 
+// diskDrainStart is the drainStart for maxdisk.
+type diskDrainStart struct {
+	drainStart
+	// held is the disk space for the writes that were admitted below the limit, and were held back until it was reached. They
+	// are proposed together with the first commands that drain, and must not use up their headroom.
+	held atomic.Int64
+}
+
+// diskPerHeldByte counts a held write in the log and in the store.
+const diskPerHeldByte = 2
+
+// atUsage returns the start, given the current usage.
+func (d *diskDrainStart) atUsage(charged int64) int64 { return d.at(charged) + d.held.Load() }
+
+// reset is called while the limit is not reached.
+func (d *diskDrainStart) reset() {
+	d.drainStart.reset()
+	if d.held.Load() != 0 {
+		d.held.Store(0)
+	}
+}
+
+// IsOutOfDisk reports whether the shard refuses writes at maxdisk.
+func (sh *Shard) IsOutOfDisk() bool {
+	d, s := sh.observe()
+	return d.OutOfDisk(&s)
+}
+
+// NoteReleasedWrites is called when a hold ends that began before IsOutOfDisk, with the size of the writes that have waited.
+func (sh *Shard) NoteReleasedWrites(bytes int) {
+	if !sh.IsOutOfDisk() {
+		return
+	}
+	for _, other := range sh.Node.Local() { // they share the disk
+		other.draining.disk.held.Add(diskPerHeldByte * int64(bytes))
+	}
+}
+
 // draining has the starts of draining for each limit of a shard.
 type draining struct {
 	databases [keyspace.Databases]drainStart
-	disk      drainStart
+	disk      diskDrainStart
 	record    drainRecord
 	logging   local.Job
 }
@@ -115,8 +143,8 @@ func (sh *Shard) observeDraining() {
 	switch d, s := sh.observe(); {
 	case !d.OutOfDisk(&s):
 		sh.draining.disk.reset()
-	case !sh.Leads() || sh.draining.disk.isRising():
-		sh.draining.disk.atDiskUsage(d.Charged)
+	case !sh.Leads(): // it cannot count the writes that the leader has held
+		sh.draining.disk.observe(d.Charged, 0)
 	}
 }
 
@@ -163,7 +191,7 @@ func (sh *Shard) mayDrainDatabase(db int) bool {
 
 func (sh *Shard) mayDrainDisk() bool {
 	d := sh.Node.space.Decision()
-	return d.MayDrain(sh.draining.disk.atDiskUsage(d.Charged))
+	return d.MayDrain(sh.draining.disk.atUsage(d.Charged))
 }
 
 // DrainOption returns command.MayDrain if the limits in o, the result of ScriptOptionsIn, still admit draining.

@@ -31,7 +31,7 @@ type drainRecord struct {
 // start returns the i-th start of the record.
 func (d *draining) start(i int) *drainStart {
 	if i == keyspace.Databases {
-		return &d.disk
+		return &d.disk.drainStart
 	}
 	return &d.databases[i]
 }
@@ -78,6 +78,9 @@ func (sh *Shard) saveDraining() {
 	r.isOutdated = false
 	for i, saved := range r.saved {
 		starts[i] = sh.draining.start(i).bytes.Load()
+		if i == keyspace.Databases && starts[i] != 0 {
+			starts[i] += sh.draining.disk.held.Load()
+		}
 		urgent = urgent || starts[i] > saved+saved/32 // half of the smallest headroom
 	}
 	if starts == r.saved || !urgent && time.Since(r.savedAt) < drainSaveInterval {

@@ -28,17 +28,19 @@ func TestDrainStartIncludesTheWritesInFlight(t *testing.T) {
 	}
 }
 
+// The held writes count however late they reach the disk, and other growth does not count however early it comes.
 func TestDiskDrainStartIncludesTheHeldWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var start drainStart
-		start.atDiskUsage(100)
-		time.Sleep(maxStartRise / 2)
-		if got := start.atDiskUsage(300); got != 300 || !start.isRising() {
-			t.Errorf("after the held writes, the start is %d, want 300", got)
-		}
-		time.Sleep(maxStartRise)
-		if got := start.atDiskUsage(400); got != 300 || start.isRising() {
-			t.Errorf("after later growth, the start is %d, want 300", got)
-		}
-	})
+	var start diskDrainStart
+	start.atUsage(100)
+	if got := start.atUsage(300); got != 100 {
+		t.Errorf("after growth without held writes, the start is %d, want 100", got)
+	}
+	start.held.Add(150)
+	if got := start.atUsage(400); got != 250 {
+		t.Errorf("with held writes, the start is %d, want 250", got)
+	}
+	start.reset()
+	if got := start.atUsage(500); got != 500 {
+		t.Errorf("when the limit is reached again, the start is %d, want 500", got)
+	}
 }

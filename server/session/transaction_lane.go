@@ -14,6 +14,7 @@ type lane struct {
 	queue    []*execution
 	recheck  bool // something has changed since the queue was last checked
 	inFlight bool // a batch of the lane is in flight
+	hold     writeHold
 }
 
 // attemptsBeforeExclusive is the number of failed attempts after which all other writers wait for a transaction.
@@ -39,7 +40,14 @@ func (ls *loopShard) sealLane() {
 	if !a.recheck || a.inFlight {
 		return
 	}
-	if ls.loop.expectRoom(); ls.shard.HoldBatch(ls.loop.id) {
+	ls.loop.expectRoom()
+	hold := ls.shard.HoldBatch(ls.loop.id)
+	if a.hold.update(ls.shard, hold) {
+		for _, x := range a.queue {
+			ls.shard.NoteReleasedWrites(entrySize(x.logged.Args()))
+		}
+	}
+	if hold {
 		for _, x := range a.queue {
 			x.session.timing.NameWait(waits.WriteAdmission)
 		}

@@ -508,7 +508,7 @@ func TestCacheEvictsNoOtherDatabase(t *testing.T) {
 	c.Must("BRPOP jobs 0", arrayReply([]string{"jobs", "first"}))
 	c.Must("BRPOP jobs 0.001", "*-1\r\n")
 	awaitUnconfirmed(t, c, func(pops float64) bool { return pops == 0 })
-	fill(c, "job", 0, jobs)
+	pushJobs(c, jobs)
 	c.Must("SAVE", "+OK\r\n")
 	ts.end(true)
 
@@ -523,4 +523,76 @@ func TestCacheEvictsNoOtherDatabase(t *testing.T) {
 	c.Must("DBSIZE", fmt.Sprintf(":%d\r\n", sessions))
 	c.Must("SELECT 2", "+OK\r\n")
 	c.Must("DBSIZE", fmt.Sprintf(":%d\r\n", jobs))
+}
+
+// pushJobs creates n lists with one job of fillValue bytes each.
+func pushJobs(c *servertest.Client, n int) {
+	c.T.Helper()
+	const script = "for i = 1, ARGV[1] do redis.call('RPUSH', '{jobs}' .. i, string.rep('j', ARGV[2])) end"
+	if reply := c.Do("EVAL", script, "1", "{jobs}", strconv.Itoa(n), strconv.Itoa(fillValue)); reply != "$-1\r\n" {
+		c.T.Fatalf("pushing jobs: %q", reply)
+	}
+}
+
+// takeJob makes the client's database a queue.
+func takeJob(c *servertest.Client) {
+	c.T.Helper()
+	c.Must("RPUSH jobs first", ":1\r\n")
+	c.Must("BRPOP jobs 0", arrayReply([]string{"jobs", "first"}))
+}
+
+// A cache that shares its database with a queue loses its own keys, and neither the jobs nor the keys of a small database.
+func TestQueueDoesNotShieldItsCache(t *testing.T) {
+	t.Parallel()
+	const sessions, jobs = 100, 1000
+	for _, limit := range []string{"0", "4mb"} {
+		ts := start(t, policy("allkeys-lru")...)
+		c, other := ts.dial(), ts.dial()
+		c.Must("DB.CONFIG 0 MAXBYTES "+limit, "+OK\r\n")
+		other.Must("SELECT 1", "+OK\r\n")
+		fill(other, "session", 0, sessions)
+		takeJob(c)
+		pushJobs(c, jobs)
+		fill(c, "page", 0, 2*minSmallKeys)
+		servertest.Eventually(t, "keys are evicted", func() bool { return infoOf(c, "evicted_keys") > minSmallKeys/2 })
+		other.Must("DBSIZE", fmt.Sprintf(":%d\r\n", sessions))
+		if got, want := c.Do("EVAL", "return #redis.call('KEYS', '{jobs}*')", "0"), fmt.Sprintf(":%d\r\n", jobs); got != want {
+			t.Errorf("with MAXBYTES %s, %q jobs are left, want %q", limit, got, want)
+		}
+	}
+}
+
+// Jobs are evicted when nothing else is left, as the policy demands.
+func TestJobsAreEvictedLast(t *testing.T) {
+	t.Parallel()
+	c := start(t, policy("allkeys-lru")...).dial()
+	takeJob(c)
+	fill(c, "page", 0, 100)
+	job := strings.Repeat("j", 100*fillValue)
+	for i := range 120 {
+		if reply := c.Do("RPUSH", fmt.Sprint("queue:", i), job); reply != ":1\r\n" {
+			t.Fatalf("push %d: %q", i, reply)
+		}
+	}
+	if pages := countPresent(c, "page", 0, 100); pages > 0 {
+		t.Errorf("%d pages are left, although jobs were evicted", pages)
+	}
+}
+
+func TestWaitingForAJobMarksNoQueue(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	c, keys := ts.dial(), ts.host.Node.Sole().Engine.Keys()
+	c.Must("DB.CONFIG 1 REDELIVER no", "+OK\r\n")
+	for db := range 2 {
+		c.Must(fmt.Sprint("SELECT ", db), "+OK\r\n")
+		c.Must("BRPOP jobs 0.001", "*-1\r\n")
+		if keys.Queues().Has(db) {
+			t.Errorf("database %d is a queue after a pop that has timed out", db)
+		}
+		takeJob(c)
+		if !keys.Queues().Has(db) {
+			t.Errorf("database %d is no queue after a pop", db)
+		}
+	}
 }

@@ -21,12 +21,14 @@ type Usage struct {
 	Replicas map[uint32]ReplicaUsage `json:"replicas"`
 }
 
-// ReplicaUsage is the size of a replica's live data, and the part of it that is in feeds with a quota.
+// ReplicaUsage is the size of a replica's live data, and the parts of it that are in feeds with a quota, and in jobs.
 type ReplicaUsage struct {
 	Memory     int64 `json:"memory,omitempty"`
 	FeedMemory int64 `json:"feed_memory,omitempty"`
 	Disk       int64 `json:"disk,omitempty"`
 	FeedDisk   int64 `json:"feed_disk,omitempty"`
+	JobMemory  int64 `json:"job_memory,omitempty"`
+	JobDisk    int64 `json:"job_disk,omitempty"`
 }
 
 func (s *Server) handleUsage(context.Context, None) (Usage, error) {

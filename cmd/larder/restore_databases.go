@@ -57,6 +57,9 @@ func (c *restoreCmd) restoreDatabases(ctx context.Context) (err error) {
 	if err == nil {
 		err = load.CheckRestorable() // the replay may have taken hours
 	}
+	if err == nil {
+		err = load.MarkQueues(extraction.Queues)
+	}
 	if err != nil {
 		return fmt.Errorf("nothing was restored: %w%s", err, alternativeHint(err, plan, history))
 	}

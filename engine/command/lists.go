@@ -255,12 +255,16 @@ func popElements(tx *keyspace.Tx, args [][]byte, w reply.Writer, e listEnd, comm
 		tx.CountChanges(int(min(limit, int64(l.Len()))))
 		e.popAndReply(l, limit, w)
 		tx.NoteDequeued()
+		if limit > 0 {
+			tx.NotePopped()
+		}
 	case l.Len() == 0:
 		w.Null()
 	default:
 		w.Bulk(e.peek(l))
 		e.drop(l, 1)
 		tx.NoteDequeued()
+		tx.NotePopped()
 	}
 }
 

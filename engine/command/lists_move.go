@@ -94,6 +94,7 @@ func lMPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			tx.CountChanges(int(min(limit, int64(l.Len()))))
 			e.popAndReply(l, limit, w)
 			tx.NoteDequeued()
+			tx.NotePopped()
 			tx.TellChange(key, e.popEvent())
 		}
 		return

@@ -98,6 +98,7 @@ func lMoveM(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		o.from.drop(s, block.Len())
 		recordMovedElements(tx, source, destination, o.from, o.to, o.pushBlock(tx, d, block))
+		tx.NoteTakenJob()
 	}
 	emitMoveEvents(tx, source, destination, o.from, o.to, left == 0 && !bytes.Equal(source, destination))
 	w.Array(block.Len())

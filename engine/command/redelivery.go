@@ -198,6 +198,8 @@ func (c *Command) popAndKeep(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	if mode != plainAtMostOnce {
 		tx.NoteQueue()
+	} else if tx.Level() < ConfirmedPopsLevel { // blocking pops have that mode too
+		tx.NoteTakenJob()
 	}
 	note := keyspace.Unconfirmed{DB: tx.DB(), Key: string(key), Receipt: tx.NewReceipt(ticket, 0)}
 	if a, ok := w.(*Answer); ok && a.kept != nil {

@@ -120,6 +120,7 @@ func zMove(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			}
 		}
 		source.RemoveRange(first, last)
+		tx.NoteTakenJob()
 		tx.TellChange(args[1], event)
 		for m, score := range moved.all() {
 			destination.Set(m, score)

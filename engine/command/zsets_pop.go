@@ -51,10 +51,13 @@ func zPop(tx *keyspace.Tx, args [][]byte, highest bool, w reply.Writer) {
 	if !counted && n == 1 { // without a count, the reply is a flat pair in both RESP2 and RESP3
 		w.Array(2)
 		zPopOne(z, highest, w)
-		return
+	} else {
+		w.Pairs(n)
+		zPopMany(z, n, highest, w.Pair, w)
 	}
-	w.Pairs(n)
-	zPopMany(z, n, highest, w.Pair, w)
+	if n > 0 {
+		tx.NotePopped()
+	}
 }
 
 // zPopOne removes the lowest- or highest-scoring member, and writes it and its score.
@@ -120,6 +123,7 @@ func zMPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Bulk(key)
 		w.Array(n)
 		zPopMany(z, n, highest, func() { w.Array(2) }, w)
+		tx.NotePopped()
 		if highest {
 			tx.TellChange(key, eventZPopMax)
 		} else {

@@ -37,9 +37,10 @@ type EvictionRule struct {
 // of the pool. The size of a chosen key is an estimate. Cold keys count as the least recently and least frequently
 // used. Some keys are spared (evict_spared.go). Victims is not safe for concurrent use.
 type Victims struct {
-	sawProtected  bool // the search met a key that is protected from eviction
+	sawProtected  bool // the search met a key that is protected from eviction, or spared a job
 	sawLimiter    bool // the search spared a rate limiter
 	takesLimiters bool // rate limiters are not spared
+	sparesJobs    bool
 
 	ks     *Keyspace
 	random func() uint64
@@ -283,7 +284,10 @@ func (v *Victims) stillEligibleLocked(x victim) bool {
 		return !l.Final()
 	}
 	it := f.Item(&l)
-	return !it.Tombstone && (!v.rule.Timed || it.Expire != 0) && !v.spares(isLimiter(&it)) && v.score(f.Recency(&l), it.Expire) >= x.score
+	if it.Tombstone || v.rule.Timed && it.Expire == 0 || v.spares(isLimiter(&it)) || v.sparesJob(it.Kind, it.Expire) {
+		return false
+	}
+	return v.score(f.Recency(&l), it.Expire) >= x.score
 }
 
 // score rates a key with the given recency word and expiry time under the rule. Higher scores are evicted first.
@@ -320,7 +324,7 @@ func (v *Victims) sampleLocked(db, samples int) {
 
 // offerToPool adds an evictable key to the pool if the pool has room, or else in place of a key with a lower score.
 func (v *Victims) offerToPool(db int, s front.Sampled) {
-	if !v.ownsKey(db, s.Key) || v.isProtectedLocked(db, s.Key, false) || v.spares(isLimiter(&s.Item)) {
+	if !v.ownsKey(db, s.Key) || v.isProtectedLocked(db, s.Key, false) || v.spares(isLimiter(&s.Item)) || v.sparesJob(s.Kind, s.Expire) {
 		return
 	}
 	score := v.score(s.Use, s.Expire)
@@ -392,7 +396,7 @@ func (v *Victims) coldShare() float64 {
 // them. Under the TTL policy it offers them to the pool instead.
 func (v *Victims) chooseFromColdRun(keys []Key, want int64, limit int) (_ []Key, left int64, err error) {
 	db := v.advanceDB()
-	list, err := v.sampleStored(new(runReader), db, coldRunLength)
+	list, err := v.sampleRun(new(runReader), db, coldRunLength)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -409,9 +413,9 @@ func (v *Victims) chooseFromColdRun(keys []Key, want int64, limit int) (_ []Key,
 		}
 		switch {
 		case l.Known() || l.Final() || v.rule.Timed && r.expire == 0 || !v.ownsKey(db, r.key):
-		case v.isProtectedLocked(db, r.key, r.protected) || v.spares(r.limiter):
+		case v.isProtectedLocked(db, r.key, r.protected) || v.spares(r.limiter) || v.sparesJob(r.kind, r.expire):
 		case v.rule.Prefer == SoonestDue:
-			v.offerToPool(db, front.Sampled{Key: r.key, Item: front.Item{Expire: r.expire}, Bytes: r.bytes})
+			v.offerToPool(db, front.Sampled{Key: r.key, Item: front.Item{Kind: r.kind, Expire: r.expire}, Bytes: r.bytes})
 		case v.markChosen(Key{db, r.key}):
 			keys = append(keys, Key{db, r.key})
 			want -= r.bytes
@@ -427,8 +431,8 @@ func (v *Victims) advanceDB() int {
 	return v.advanceDBLocked()
 }
 
-// sampleStored reads up to n consecutive keys of a database from a random position in the store.
-func (v *Victims) sampleStored(r *runReader, db, n int) (list []storedRecord, err error) {
+// sampleRun reads up to n consecutive keys of a database from a random position.
+func (v *Victims) sampleRun(r *runReader, db, n int) (list []storedRecord, err error) {
 	v.ks.mu.RLock()
 	sp := v.ks.mu.dbs[db]
 	at := store.Position{Namespace: sp.Number, Hash: v.random() >> (64 - cursorHashBits)}
@@ -436,7 +440,7 @@ func (v *Victims) sampleStored(r *runReader, db, n int) (list []storedRecord, er
 		at.Slot, _ = sp.SlotAt(int64(v.random() % uint64(keys)))
 	}
 	v.ks.mu.RUnlock()
-	if list, err = r.readForEviction(v.ks, db, at, n); err == nil && len(list) < n && v.sawSpared() {
+	if list, err = r.readForEviction(v.ks, db, at, n); err == nil && len(list) < n && (v.sparesJobs || v.sawSpared()) {
 		// The few keys that are not spared may be the first ones, which runs rarely cover.
 		var first []storedRecord
 		first, err = new(runReader).readForEviction(v.ks, db, store.Position{Namespace: sp.Number}, n-len(list))

@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// Hand chooses the keys to evict from the disk. It moves through the stored keys of each database, and takes those
+// Hand chooses the keys to evict from the disk. It moves through the keys of each database, saved or not, and takes those
 // whose score is above a threshold. The threshold comes from a sample of all databases. Keys are ordered by hash, so
 // any range is a fair sample of its database, and no step depends on the size of the store. The victims of consecutive
 // steps are neighbors, so one small compaction frees their space.
@@ -113,7 +113,7 @@ func (h *Hand) Next(rule EvictionRule, share float64, want int64, maxKeys int) (
 			return c, err
 		}
 	}
-	for len(p.targets) == 0 { // no stored key can be evicted, but keys that await their first checkpoint may be
+	for len(p.targets) == 0 { // the sample has no evictable key, but a wider search of the front may find some
 		c.Keys, c.Exhausted, err = v.choose(rule, want, maxKeys, p.takesLimiters)
 		if len(c.Keys) > 0 || err != nil || !v.sawLimiter {
 			c.Bytes = v.ks.InMemory(c.Keys) + int64(len(c.Keys))*front.EntryBytes(0, 0, 0)
@@ -159,11 +159,14 @@ func (h *Hand) sample() (sample []sampledKey, timed *timedKeys, err error) {
 	}
 	if timed != nil {
 		err := h.sampleTimedKeys(timed, add)
-		return sample, timed, err
+		if err != nil || runs == maxSampleRuns || v.listsMostCandidates(timed, len(sample)) {
+			return sample, timed, err
+		}
+		sample = sample[:0]
 	}
 	for range runs {
 		db := v.randomDB()
-		list, err := v.sampleStored(&h.reader, db, coldRunLength)
+		list, err := v.sampleRun(&h.reader, db, coldRunLength)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -301,7 +304,7 @@ func (ks *Keyspace) keepHeads(records []scoredRecord, stored *StoredData) {
 		return
 	}
 	for _, r := range records {
-		if l := ks.front.Find(sp, r.position.Slot, r.position.Hash, r.key); !l.Known() {
+		if l := ks.front.Find(sp, r.position.Slot, r.position.Hash, r.key); !l.Known() && len(r.head.Bytes) > 0 {
 			ks.keepHeadLocked(&l, r.head)
 		}
 	}
@@ -344,28 +347,21 @@ func (v *Victims) randomDB() int {
 
 // appendScored scores stored keys of a database and appends them to out. It skips keys that have been deleted.
 func (h *Hand) appendScored(out []scoredRecord, db int, list []storedRecord) []scoredRecord {
-	v, f := h.victims, h.victims.ks.front
+	v := h.victims
 	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
-	sp := v.ks.mu.dbs[db]
 	for _, r := range list {
-		l := f.Find(sp, r.position.Slot, r.position.Hash, r.key)
-		if l.Known() {
-			it := f.Item(&l)
-			if it.Tombstone {
-				continue
-			}
-			r.expire, r.bytes = it.Expire, front.EntryBytes(len(r.key), len(it.Value), it.Expire)+nodeBytes(it)
-			r.limiter, r.partial = isLimiter(&it), false
-		} else if l.HasHead() {
-			r.expire = f.Item(&l).Expire
-		} else if sp.Complete(l.Slot) {
+		l, exists := v.ks.refreshRecordLocked(db, &r)
+		if !exists {
 			continue
 		}
 		// An inline value has no stamp. It borrows that of its neighbor in hash order, which is effectively a random key.
 		h.lastStamp = cmp.Or(r.head.Stamp, h.lastStamp)
 		score := uint64(keepScore)
-		if (!v.rule.Timed || r.expire != 0) && v.ownsKey(db, r.key) && !v.isProtectedLocked(db, r.key, r.protected) && !v.spares(r.limiter) {
+		switch {
+		case v.rule.Timed && r.expire == 0, !v.ownsKey(db, r.key):
+		case v.isProtectedLocked(db, r.key, r.protected), v.spares(r.limiter), v.sparesJob(r.kind, r.expire):
+		default:
 			score = h.scoreLocked(&l, r.expire)
 		}
 		out = append(out, scoredRecord{r, db, score})

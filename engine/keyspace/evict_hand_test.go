@@ -274,3 +274,27 @@ func TestHandPacesWithoutTheLock(t *testing.T) {
 		t.Errorf("got %d keys, error %v and %d calls of pace, want at least %d calls", len(c.Keys), err, calls, want)
 	}
 }
+
+// A database that turns over between two checkpoints has few stored keys left but those in use.
+func TestHandRanksUnsavedKeysWithStoredOnes(t *testing.T) {
+	for _, timed := range []bool{false, true} {
+		h := open(t, vfs.NewMem())
+		defer h.close()
+		page := Entry{Kind: value.String, Value: make([]byte, 100), Expire: 1 << 50}
+		if timed { // so many that the expiry index is the shorter read
+			h.putMany("permanent", 10_000, Entry{Kind: value.String, Value: []byte("v")})
+		}
+		h.putMany("hot", 100, page)
+		h.checkpoint()
+		h.putMany("idle", 900, page)
+		h.SetRecencyClock(10)
+		for i := range 100 {
+			h.get(fmt.Sprint("hot", i))
+		}
+		for _, k := range h.evictByHand(newVictims(h).NewHand(), EvictionRule{LeastRecent, timed, 5}, 400) {
+			if !strings.HasPrefix(string(k.Key), "idle") {
+				t.Fatalf("%q is evicted before the idle keys; only keys with a TTL: %t", k.Key, timed)
+			}
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package keyspace
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 
@@ -9,11 +10,13 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// storedRecord describes a key in the store, without its value unless that is inline.
+// storedRecord describes a key in the store, without its value unless that is inline. A key that awaits its first checkpoint
+// has no head.
 type storedRecord struct {
 	key       []byte
 	head      store.Head
 	position  store.Position
+	kind      value.Kind
 	expire    int64
 	bytes     int64 // the memory that it would occupy in the front
 	limiter   bool  // it is a rate limiter, as far as its head shows
@@ -49,6 +52,69 @@ func (r *runReader) read(ks *Keyspace, from store.Position, maxKeys int) (_ []st
 	return r.list, cmp.Or(scanErr, err)
 }
 
+// frontStep is the number of resident entries that addUnsaved examines under one acquisition of the lock.
+const frontStep = 64
+
+// addUnsaved merges the keys of a database that only the front has into the result of read, which had the same arguments.
+func (r *runReader) addUnsaved(ks *Keyspace, db int, from store.Position, maxKeys int) []storedRecord {
+	stored, end := r.list, store.Position{Slot: front.Slots}
+	if len(stored) == maxKeys {
+		end = stored[maxKeys-1].position
+	}
+	rest := stored
+	add := func(e front.Record) {
+		p := store.Position{Namespace: from.Namespace, Slot: e.Slot, Hash: e.Hash}
+		for len(rest) > 0 && compareInNamespace(rest[0].position, p) < 0 {
+			rest = rest[1:]
+		}
+		isStored := len(rest) > 0 && bytes.Equal(rest[0].key, e.Key)
+		if !isStored && !e.Tombstone && e.ColdSize == 0 && compareInNamespace(p, end) < 0 {
+			record := storedRecord{key: r.clone(e.Key), position: p}
+			record.describe(e.Item)
+			r.list = append(r.list, record)
+		}
+	}
+	for at := from; compareInNamespace(at, end) < 0 && len(r.list)-len(stored) < maxKeys; r.pause() {
+		ks.mu.RLock()
+		to := front.Position{Slot: front.Slots}
+		if sp := ks.mu.dbs[db]; sp.Number == from.Namespace { // the database may have been flushed or swapped
+			to = ks.front.Range(sp, at.Slot, at.Hash, frontStep, add)
+		}
+		ks.mu.RUnlock()
+		at.Slot, at.Hash = to.Slot, to.Hash
+	}
+	if len(r.list) > len(stored) {
+		slices.SortFunc(r.list, func(a, b storedRecord) int { return compareInNamespace(a.position, b.position) })
+		r.list = r.list[:min(len(r.list), maxKeys)]
+	}
+	return r.list
+}
+
+// describe updates the record from the key's entry in the front.
+func (r *storedRecord) describe(it front.Item) {
+	r.kind, r.expire, r.limiter = it.Kind, it.Expire, isLimiter(&it)
+	r.bytes, r.partial = front.EntryBytes(len(r.key), len(it.Value), it.Expire)+nodeBytes(it), false
+}
+
+// refreshRecordLocked updates a record with the changes that the front has, and returns the key's location there.
+func (ks *Keyspace) refreshRecordLocked(db int, r *storedRecord) (l front.Loc, exists bool) {
+	sp := ks.mu.dbs[db]
+	l = ks.front.Find(sp, r.position.Slot, r.position.Hash, r.key)
+	switch {
+	case l.Known():
+		it := ks.front.Item(&l)
+		if it.Tombstone {
+			return l, false
+		}
+		r.describe(it)
+	case l.HasHead():
+		r.expire = ks.front.Item(&l).Expire
+	case sp.Complete(l.Slot):
+		return l, false
+	}
+	return l, true
+}
+
 // reset empties the list, and makes room for n records.
 func (r *runReader) reset(n int) {
 	r.list, r.buffer = slices.Grow(r.list[:0], n), r.buffer[:0]
@@ -63,7 +129,7 @@ func (r *runReader) add(p store.Position, key []byte, head store.Head) error {
 	if err != nil {
 		return err
 	}
-	record := storedRecord{key: r.clone(key), position: p, expire: it.Expire, limiter: isLimiter(&it)}
+	record := storedRecord{key: r.clone(key), position: p, kind: it.Kind, expire: it.Expire, limiter: isLimiter(&it)}
 	record.bytes = front.EntryBytes(len(key), valueSize, it.Expire)
 	if it.Enc == value.Large && head.Complete() {
 		record.bytes += storedNodeBytes(head.Bytes)

@@ -15,6 +15,8 @@ import (
 //   - Locks, keys marked with BLESS and the streams of feeds are protected. Apply never evicts them, and the choice
 //     avoids them only so that it makes progress. The progress of an import is no key, and is never chosen.
 //   - Rate limiters are chosen only if no other key is found. They can be numerous enough to fill a database.
+//   - Jobs are the collections without a TTL in a database that is marked as a queue (queues.go). The caller decides when
+//     they may be chosen, because that depends on other databases and shards.
 
 // protects reports whether the note protects its key from eviction.
 func (n *Note) protects() bool { return n.Kept || n.Kind == Locked }
@@ -39,6 +41,58 @@ func (v *Victims) isProtectedLocked(db int, key []byte, ifCold bool) bool {
 	return protected
 }
 
+// SpareJobs makes v and its hands choose no jobs. It must be called before they are used.
+func (v *Victims) SpareJobs() { v.sparesJobs = true }
+
+// isJob reports whether a key of a queue's database is a job.
+func isJob(kind value.Kind, expire int64) bool { return expire == 0 && !kind.IsWhole() }
+
+// sparesJob reports whether a key must be skipped because it is a job.
+func (v *Victims) sparesJob(kind value.Kind, expire int64) bool {
+	spared := v.sparesJobs && isJob(kind, expire)
+	v.sawProtected = v.sawProtected || spared
+	return spared
+}
+
+// jobSampleRuns is the number of runs of keys from which JobBytes extrapolates.
+const jobSampleRuns = 8
+
+// JobBytes estimates how many bytes of a queue's database are in jobs. It must be called without the lock.
+func (ks *Keyspace) JobBytes(db int, random func() uint64) (int64, error) {
+	v := ks.NewVictims(random)
+	v.SpareJobs()
+	var reader runReader
+	var keys, inJobs, inOthers float64
+	for range jobSampleRuns {
+		list, err := v.sampleRun(&reader, db, coldRunLength)
+		if err != nil {
+			return 0, err
+		}
+		ks.mu.RLock()
+		for _, r := range list {
+			if _, exists := ks.refreshRecordLocked(db, &r); !exists {
+				continue
+			}
+			keys++
+			if isJob(r.kind, r.expire) {
+				inJobs += float64(r.bytes)
+			} else {
+				inOthers += float64(r.bytes)
+			}
+		}
+		ks.mu.RUnlock()
+	}
+	if keys == 0 {
+		return 0, nil
+	}
+	// A sample easily misses a few long lists. They show in the bytes that the other keys do not explain.
+	size := ks.DatabaseSize(db)
+	if others := int64(inOthers / keys * float64(size.Keys)); others < size.Bytes/2 {
+		return size.Bytes - others, nil
+	}
+	return int64(float64(size.Bytes) * inJobs / (inJobs + inOthers)), nil
+}
+
 // isLimiter reports whether an item, whose value may be cut short, is the state of a rate limiter.
 func isLimiter(it *front.Item) bool {
 	return it.Expire != 0 && it.Kind == value.String && it.Enc != value.Large && limiter.IsState(it.Value)
@@ -51,16 +105,19 @@ func (v *Victims) spares(limiter bool) bool {
 	return spared
 }
 
-// sawSpared reports whether the search has skipped a protected key or a rate limiter.
+// sawSpared reports whether the search has skipped a protected key, a job or a rate limiter.
 func (v *Victims) sawSpared() bool { return v.sawProtected || v.sawLimiter }
 
 // maxNotesPerKey bounds the notes that are read for a run of keys. Notes of absent keys may lie between theirs.
 const maxNotesPerKey = 4
 
-// readForEviction is read for a database, and also marks the records that a stored note protects. Notes are stored in
-// the same order as their keys, so that takes one more short scan.
+// readForEviction is read for a database, including the keys that await their first checkpoint. It also marks the records
+// that a stored note protects. Notes are stored in the same order as their keys, so that takes one more short scan.
 func (r *runReader) readForEviction(ks *Keyspace, db int, from store.Position, maxKeys int) ([]storedRecord, error) {
 	list, err := r.read(ks, from, maxKeys)
+	if err == nil {
+		list = r.addUnsaved(ks, db, from, maxKeys)
+	}
 	notes, hasCold := ks.coldNotesOf(db)
 	if err != nil || len(list) == 0 || !hasCold {
 		return list, err

@@ -26,6 +26,7 @@ const (
 type timedKeys struct {
 	positions [Databases][]store.Position
 	count     int
+	sampled   int // positions that sampleTimedKeys has read
 }
 
 // sampleSize returns the number of runs of consecutive keys that a plan has to sample, and whether reading the expiry index is
@@ -104,10 +105,24 @@ func (h *Hand) sampleTimedKeys(t *timedKeys, visit func(db int, list []storedRec
 				return err
 			}
 			h.victims.ks.addNodeBytes(list)
+			t.sampled += n
 			visit(db, list)
 		}
 	}
 	return nil
+}
+
+// listsMostCandidates reports whether t has most of the keys with a TTL, given how many of its sampled ones still exist. It lacks
+// those that await their first checkpoint, so a hand that relied on it could leave only the keys in use to choose from.
+func (v *Victims) listsMostCandidates(t *timedKeys, existing int) bool {
+	v.ks.mu.RLock()
+	defer v.ks.mu.RUnlock()
+	var candidates int64
+	for db := range Databases {
+		candidates += v.candidateCount(db)
+	}
+	listed := int64(t.count) * int64(existing) / int64(max(t.sampled, 1))
+	return listed >= candidates*3/4
 }
 
 // from returns up to n positions of a database, starting at the slot and hash of p.

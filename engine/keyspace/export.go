@@ -41,6 +41,7 @@ type SlotExport struct {
 	indexes    []IndexDefinition     // likewise
 	tokenShift int64                 // the last one sent
 	sentFeeds  *FeedSet              // see packFeeds
+	sentQueues DatabaseSet           // see packQueues
 	numbers    map[slotNumber]uint64 // maps collection numbers to the numbers that are sent
 	lastNumber [front.Slots]uint64   // the highest number sent, for each slot
 
@@ -361,6 +362,7 @@ func (x *SlotExport) sizeOf(c changedRecord, nodes bool) int {
 func (x *SlotExport) Changes(limit, size int) (parts [][]byte, err error) {
 	p := &packer{size: size}
 	x.packFeeds(p)
+	x.packQueues(p)
 	x.packTokenShift(p)
 	for bytesLeft := maxChangesBytes; limit > 0 && bytesLeft > 0; {
 		keys, nodes, deleted, bytes, err := x.takeChanges(min(limit, changesStep), bytesLeft)

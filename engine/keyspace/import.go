@@ -135,6 +135,8 @@ func (tx *Tx) importRecord(m *migration, s *slotRecord) {
 		tx.importFeed(m.id, s.feed)
 	case recordTokenShift: // the tokens of the slots must keep increasing here
 		tx.ks.mu.tokenShift = max(tx.ks.mu.tokenShift, s.tokenShift)
+	case recordQueue:
+		tx.ks.queues.stored.add(s.db)
 	case recordDeletedCollection:
 		m.pendingRemovals = append(m.pendingRemovals, deletedCollection{s.db, s.slot, s.number + m.numberOffset})
 	}

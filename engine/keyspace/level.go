@@ -37,6 +37,9 @@ func (tx *Tx) SetLevel(level uint8) {
 	if stamps := &tx.ks.usage.stampsHeads; level >= stampsLevel && !stamps.Load() {
 		stamps.Store(true)
 	}
+	if moving := &tx.ks.queues.areMoving; level >= movingQueuesLevel && !moving.Load() {
+		moving.Store(true)
+	}
 }
 
 // Level returns the feature level of the entry being applied, or NewestLevel outside Apply.

@@ -66,7 +66,7 @@ func (tx *Tx) notifyImported(m *migration, records []byte) {
 	var slots []SlotRange
 	for r := (recordReader{records, true}); len(r.b) > 0; {
 		switch s, _ := r.next(); {
-		case s.kind == recordLibrary || s.kind == recordIndex || s.kind == recordTokenShift || s.db != IndexedDB:
+		case s.kind == recordLibrary || s.kind == recordIndex || s.kind == recordTokenShift || s.kind == recordQueue || s.db != IndexedDB:
 		case m.catchesUp:
 			if s.kind == recordKey || s.kind == recordDeletedKey {
 				l.KeyChanged(tx.index, s.key)

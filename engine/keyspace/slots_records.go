@@ -38,6 +38,7 @@ import (
 //	  index               name, specification
 //	  feed                a byte string, encoded as in the state (feeds_state.go)
 //	  token shift         milliseconds; only if the source's tokens are ahead of the target's clock
+//	  queue               nothing: the database is marked as a queue; from feature level 15
 const (
 	recordKey = 1 + iota
 	recordDeletedKey
@@ -48,6 +49,7 @@ const (
 	recordIndex
 	recordFeed
 	recordTokenShift
+	recordQueue
 )
 
 // slotRecord is one record of a slot export. Its byte slices alias the source buffers.
@@ -69,7 +71,11 @@ type slotRecord struct {
 
 // isDefinition reports whether the record belongs to the whole shard or database, and not to a slot.
 func (s *slotRecord) isDefinition() bool {
-	return s.kind == recordLibrary || s.kind == recordIndex || s.kind == recordFeed || s.kind == recordTokenShift
+	switch s.kind {
+	case recordLibrary, recordIndex, recordFeed, recordTokenShift, recordQueue:
+		return true
+	}
+	return false
 }
 
 // append appends the encoded record to b.
@@ -96,6 +102,8 @@ func (s *slotRecord) append(b []byte) []byte {
 		return appendBytes(b, s.feed.append(nil))
 	case recordTokenShift:
 		return appendNumbers(b, uint64(s.tokenShift))
+	case recordQueue:
+		return b
 	}
 	return appendNumbers(b, uint64(s.slot), s.number)
 }
@@ -198,6 +206,8 @@ func (r *recordReader) next() (s slotRecord, err error) {
 		r.ok = r.ok && f.ok
 	case recordTokenShift:
 		s.tokenShift = int64(r.number())
+	case recordQueue:
+		r.ok = r.ok && s.db < Databases
 	default:
 		r.ok = false
 	}

@@ -25,6 +25,8 @@ import (
 type Extraction struct {
 	// Feeds has the change feeds of the databases. The file has their streams as ordinary keys, but not their definitions.
 	Feeds []keyspace.FeedDefinition
+	// Queues has the databases whose jobs eviction spares. The file does not show that.
+	Queues keyspace.DatabaseSet
 }
 
 // ExtractDatabases writes the keys and the search indexes that some databases have at a plan's target to an RDB file. It fails if the
@@ -77,6 +79,7 @@ func (x *extractJob) writeShard(ctx context.Context, keys *keyspace.Keyspace, da
 	hasDefinitions := func(db int) bool { return databases.Has(db) && keys.SlotsOf(db).State(0) == keyspace.Owned }
 	feeds := slices.Clone(keys.Feeds().Definitions())
 	x.result.Feeds = append(x.result.Feeds, slices.DeleteFunc(feeds, func(f keyspace.FeedDefinition) bool { return !hasDefinitions(f.DB) })...)
+	x.result.Queues = x.result.Queues.Union(keys.Queues().Intersect(databases))
 	if hasDefinitions(keyspace.IndexedDB) {
 		for _, index := range keys.Indexes() {
 			if err := x.file.Index(index.Spec); err != nil {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/plural"
 )
 
@@ -35,6 +36,33 @@ func (o Import) CheckRestorable() error {
 		}
 		if policy := t.evictionSettings(db).policy; policy != noEviction && policy != "" {
 			return fmt.Errorf("database %d of %s has the policy %s, and could evict the restored keys: %s", db, o.To, policy, evictionRemedy(db))
+		}
+	}
+	return nil
+}
+
+// queueMarkSlots is the number of slots in which MarkQueues pops, so that it reaches the shards of a spread database.
+const queueMarkSlots = 32
+
+// MarkQueues makes the target treat the counterparts of the given source databases as queues, whose jobs are evicted last. Only a
+// pop does that, so it passes an element through two lists within a transaction. The databases must be empty, and stay so.
+func (o Import) MarkQueues(sources keyspace.DatabaseSet) error {
+	if sources.IsZero() {
+		return nil
+	}
+	t, err := Connect(&o.Dialer, o.To)
+	if err != nil {
+		return err
+	}
+	defer t.Close()
+	for source := range sources.All() {
+		db := o.Databases[source]
+		for tag := range queueMarkSlots {
+			from, to := fmt.Appendf(nil, "larder:queue{%d}:from", tag), fmt.Appendf(nil, "larder:queue{%d}:to", tag)
+			calls := [][][]byte{{[]byte("RPUSH"), from, from}, {[]byte("RPOPLPUSH"), from, to}, {[]byte("DEL"), to}}
+			if err := t.AskAll(db, from, calls, func(ServerError) bool { return false }); err != nil {
+				return fmt.Errorf("cannot mark database %d of %s as a queue: %w", db, o.To, err)
+			}
 		}
 	}
 	return nil

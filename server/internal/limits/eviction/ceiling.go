@@ -86,6 +86,8 @@ func (ev *Evictor) ReportUsage() control.Usage {
 		if e := sh.space.Estimate(); e != nil {
 			r.Disk, r.FeedDisk = int64(sh.sizeForCeiling(e)), int64(float64(r.FeedMemory)*e.DiskPerByte())
 		}
+		jobs := sh.jobShare(ev.policy.Load())
+		r.JobMemory, r.JobDisk = int64(jobs*float64(r.Memory)), int64(jobs*float64(r.Disk))
 		u.MemoryLimit, u.Replicas[sh.ID] = sh.limits.Load().Node, r
 	})
 	return u
@@ -126,12 +128,13 @@ func (c *shardCeiling) fit(shard uint32, own, neighbor control.Usage, previous *
 	memory, disk := governor.Neighbor{Limit: neighbor.MemoryLimit}, governor.Neighbor{Limit: neighbor.DiskLimit, Log: neighbor.Log}
 	for id, r := range neighbor.Replicas {
 		if id != shard {
-			memory.Others = append(memory.Others, governor.Size{Total: r.Memory, Feeds: r.FeedMemory})
-			disk.Others = append(disk.Others, governor.Size{Total: r.Disk, Feeds: r.FeedDisk})
+			memory.Others = append(memory.Others, governor.Size{Total: r.Memory, Feeds: r.FeedMemory, Jobs: r.JobMemory})
+			disk.Others = append(disk.Others, governor.Size{Total: r.Disk, Feeds: r.FeedDisk, Jobs: r.JobDisk})
 		}
 	}
 	r := own.Replicas[shard]
-	inMemory, onDisk := governor.Size{Total: r.Memory, Feeds: r.FeedMemory}, governor.Size{Total: r.Disk, Feeds: r.FeedDisk}
+	inMemory := governor.Size{Total: r.Memory, Feeds: r.FeedMemory, Jobs: r.JobMemory}
+	onDisk := governor.Size{Total: r.Disk, Feeds: r.FeedDisk, Jobs: r.JobDisk}
 	id := neighborID{neighbor.Node, len(neighbor.Replicas)}
 	staysFull := slices.Contains(previous.fullNeighbors, id) && (memory.IsNearlyFull(inMemory) || disk.IsNearlyFull(onDisk))
 	if staysFull || memory.Limit > 0 && !neighbor.MemoryHasRoom || disk.DiskIsFull(onDisk) {

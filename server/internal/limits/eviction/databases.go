@@ -192,7 +192,10 @@ func (sh *Shard) evictToLimits(ctx context.Context, p *Policy, databases []int) 
 			if !d.evicts || limit == 0 || size.Accuracy != front.Counted || float64(want) < (evictionStart-evictionEnd)/2*float64(limit) {
 				continue
 			}
-			choice, err := l.choosers.of(sh, db).chooseAnywhere(d.rule, want)
+			s := search{sh, &l.choosers, p, func(c *chooser, rule keyspace.EvictionRule) (keyspace.Choice, error) {
+				return c.chooseAnywhere(rule, want)
+			}}
+			choice, err := s.forDatabase(db)
 			if err != nil && ctx.Err() == nil {
 				sh.ev.Log.Debug("keys to evict could not be read from the store", "shard", sh.ID, "database", db, "error", err)
 			}

@@ -44,6 +44,9 @@ func (sh *Shard) surveyEvictableData(p *Policy) {
 			total, kept := unevictableBytes(p, keys.DatabaseSizes(), feeds, keys.Claimed())
 			e.total.Store(total)
 			e.kept.Store(kept)
+			if sh.BeyondLow() { // a follower's share depends on the ranking too
+				sh.ev.rank(p)
+			}
 		})
 	}
 }

@@ -1,28 +1,11 @@
 package eviction
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 )
-
-func TestEvictionOrder(t *testing.T) {
-	p := &Policy{Evicts: true, evictsByDefault: true, databases: []metadata.DatabaseConfig{
-		{DB: 0, MaxBytes: 10000}, {DB: 1, Policy: "noeviction"}, {DB: 2, MaxBytes: 200}, {DB: 3, Policy: "volatile-lru"}, {DB: 6, Policy: "unknown"},
-	}}
-	var sizes []keyspace.DatabaseSize
-	for _, bytes := range []int64{1000, 1000, 100, 1000, 2000, 0, 1000} {
-		sizes = append(sizes, keyspace.DatabaseSize{Bytes: bytes, Keys: bytes / 10, Slots: keyspace.SlotCount})
-	}
-	if got, want := evictionOrder(p, sizes, keyspace.DatabaseSet{}), []int{4, 2, 0}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
-	}
-	if got, want := evictionOrder(p, sizes, keyspace.DatabasesOf(1, 2, 4)), []int{0, 4, 2}; !slices.Equal(got, want) {
-		t.Errorf("with queues: got %v, want %v", got, want)
-	}
-}
 
 // Lowering a limit must not throttle the shard, although the database is then far above it.
 func TestOvershootCountsOnlyGrowth(t *testing.T) {

@@ -9,6 +9,7 @@
 //	sizes.go      the node's report for the placement of replicas
 //	slots.go      the load and the size of each slot
 //	feeds.go      the part of those limits that change feeds get
+//	ranking.go    which databases and shards lose keys first
 //	victims.go    the choice of keys
 package eviction
 
@@ -19,6 +20,7 @@ import (
 	"math"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/engine"
@@ -87,6 +89,7 @@ type Evictor struct {
 	databaseChanges chan chan struct{} // asks LimitDatabases to apply new settings, and to close the channel then
 	logAllowance    atomic.Int64       // governor.LogAllowance of EvictForDisk
 	memoryFullUntil atomic.Int64       // the uptime until which the node reports that its memory is full
+	diskPressedAt   time.Duration      // see isDiskOverdue; only EvictForDisk uses it
 	overLimit       overLimitTimer
 	sizeRequests    chan sizeRequest // for MeasureShards
 	remoteSizes     atomic.Pointer[remoteSizes]
@@ -116,7 +119,9 @@ type Shard struct {
 	lastCeiling          atomic.Pointer[shardCeiling]
 	nothingToEvict       atomic.Bool // the last eviction for memory found no evictable key
 	nothingToEvictOnDisk atomic.Bool // the last eviction for disk space found no evictable key
-	memoryChoosers       chooserSet  // for MemoryJob
+	wantsShelter         atomic.Bool // see WantsShelter
+	spared               [keyspace.Databases]atomic.Pointer[sparedData]
+	memoryChoosers       chooserSet // for MemoryJob
 	databases            databaseLimits
 	disk                 diskEviction
 	evictable            evictableData

@@ -82,7 +82,7 @@ func (ev *Evictor) memoryBalance() (b memoryBalance) {
 		if m, used := sh.limits.Load(), sh.Engine.Keys().Used(); m.Bound != 0 {
 			drift := used - sh.usedAtDivision.Load()
 			b.exceeded = b.exceeded || sh.exceeds(*m, m.Low)
-			b.spare += m.EvictionTarget() - used
+			b.spare += m.Spare(used)
 			b.belowLow += m.Low - used
 			b.drifted = b.drifted || max(drift, -drift) > (m.Bound-m.Low)/4
 		}
@@ -143,14 +143,22 @@ func (sh *Shard) evictToLowWatermark(ctx context.Context, p *Policy) error {
 		if !sh.AdmitsBackgroundWrites() || sh.awaitsFreeing() || sh.ev.policy.Load() != p || !sh.mayEvict() {
 			break
 		}
+		r := sh.ev.rank(p)
+		if r.shelters(sh) {
+			sh.ev.node.DivideMemory()
+		}
 		m := sh.memoryLimits()
 		want := keys.Used() - m.EvictionTarget()
 		if want <= 0 || m.Bound == 0 {
 			break
 		}
-		choice, timed, err := sh.chooseForNode(&sh.memoryChoosers, p, func(c *chooser, rule keyspace.EvictionRule) (keyspace.Choice, error) {
+		if underCeiling := m.Low < sh.limits.Load().Low; r.shelters(sh) && m.Shelter != governor.PartialShelter && !underCeiling {
+			break // the next division makes room
+		}
+		s := search{sh, &sh.memoryChoosers, p, func(c *chooser, rule keyspace.EvictionRule) (keyspace.Choice, error) {
 			return c.chooseInMemory(rule, want)
-		})
+		}}
+		choice, timed, err := s.forNode(r, r.takesJobs() || r.shelters(sh)) // the other shards have given all they can
 		if err != nil {
 			return err
 		}

@@ -1,41 +1,46 @@
 package eviction
 
 import (
-	"cmp"
 	"math/rand/v2"
-	"slices"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/work"
 )
 
-// chooser selects keys to evict from one database, or from all.
+// chooser selects keys to evict from one database.
 type chooser struct {
 	victims *keyspace.Victims
 	hand    *keyspace.Hand
 }
 
-// allDatabases is the argument of chooserSet.of for a chooser that covers every database.
-const allDatabases = -1
+// scope is the set of keys from which a chooser selects.
+type scope struct {
+	db         int
+	sparesJobs bool
+	onlyTimed  bool // only keys with a TTL, whatever the rule
+}
 
-// chooserSet has the choosers of one goroutine, by database. The zero value is ready to use.
-type chooserSet struct{ byDatabase map[int]*chooser }
+// chooserSet has the choosers of one goroutine. The zero value is ready to use.
+type chooserSet struct{ byScope map[scope]*chooser }
 
-// of returns the chooser for a database, or for allDatabases.
-func (s *chooserSet) of(sh *Shard, db int) *chooser {
-	if s.byDatabase == nil {
-		s.byDatabase = map[int]*chooser{}
+// of returns the chooser for a scope.
+func (s *chooserSet) of(sh *Shard, in scope) *chooser {
+	if s.byScope == nil {
+		s.byScope = map[scope]*chooser{}
 	}
-	if s.byDatabase[db] == nil {
+	c := s.byScope[in]
+	if c == nil {
 		v := sh.Engine.Keys().NewVictims(rand.Uint64)
-		if db != allDatabases {
-			v.RestrictTo(db)
+		v.RestrictTo(in.db)
+		if in.sparesJobs {
+			v.SpareJobs()
 		}
-		s.byDatabase[db] = &chooser{v, v.NewHand()}
+		c = &chooser{v, v.NewHand()}
+		s.byScope[in] = c
 	}
-	s.byDatabase[db].hand.SetPace(sh.ev.node.NewTask(work.Eviction).Step) // an older one would count the time since the last batch as work
-	return s.byDatabase[db]
+	c.hand.SetPace(sh.ev.node.NewTask(work.Eviction).Step) // an older one would count the time since the last batch as work
+	return c
 }
 
 // chooseInMemory chooses keys that take about want bytes of memory.
@@ -52,60 +57,70 @@ func (c *chooser) chooseAnywhere(rule keyspace.EvictionRule, want int64) (keyspa
 	return c.hand.Next(rule, governor.TableVictimShare, want, MaxBatchKeys)
 }
 
-// chooseForNode chooses keys to evict at a limit of the node, by calling choose. They come from the first database in evictionOrder
-// that yields any. timed reports whether only keys with a TTL may be evicted.
-func (sh *Shard) chooseForNode(s *chooserSet, p *Policy, choose func(*chooser, keyspace.EvictionRule) (keyspace.Choice, error)) (choice keyspace.Choice, timed bool, err error) {
-	keys := sh.Engine.Keys()
-	sizes := keys.DatabaseSizes()
-	if len(p.databases) == 0 && countUsed(sizes) <= 1 && keys.Claimed().IsZero() {
-		choice, err = choose(s.of(sh, allDatabases), p.rule)
-		return choice, p.rule.Timed, err
-	}
-	exhausted := true
-	for _, db := range evictionOrder(p, sizes, keys.Queues()) {
-		if keys.Claimed().Has(db) {
-			continue
+// maxAttempts is how often a search is repeated while it finds no key although there may be some.
+const maxAttempts = 4
+
+// search chooses one batch of keys of a shard.
+type search struct {
+	shard    *Shard
+	choosers *chooserSet
+	policy   *Policy
+	choose   func(*chooser, keyspace.EvictionRule) (keyspace.Choice, error)
+}
+
+// in chooses keys within a scope.
+func (s *search) in(within scope) (choice keyspace.Choice, err error) {
+	c, rule := s.choosers.of(s.shard, within), s.policy.database(within.db).rule
+	rule.Timed = rule.Timed || within.onlyTimed
+	for range maxAttempts {
+		choice, err = s.choose(c, rule)
+		if err != nil || len(choice.Keys) > 0 || choice.Exhausted {
+			break
 		}
-		rule := p.database(db).rule
-		if choice, err = choose(s.of(sh, db), rule); err != nil || len(choice.Keys) > 0 {
-			return choice, rule.Timed, err
+	}
+	return choice, err
+}
+
+// exceptJobs chooses keys of a database, but no jobs.
+func (s *search) exceptJobs(db int, hasJobs bool) (keyspace.Choice, error) {
+	choice, err := s.in(scope{db: db, sparesJobs: hasJobs})
+	if err != nil || len(choice.Keys) > 0 || !hasJobs || s.shard.Engine.Keys().DatabaseSize(db).Timed == 0 {
+		return choice, err
+	}
+	return s.in(scope{db: db, onlyTimed: true}) // they are found even among very many jobs
+}
+
+// forDatabase chooses keys to evict at the limit of a database.
+func (s *search) forDatabase(db int) (keyspace.Choice, error) {
+	hasJobs := s.shard.ev.queues(s.policy).Has(db)
+	choice, err := s.exceptJobs(db, hasJobs)
+	if err != nil || len(choice.Keys) > 0 || !hasJobs {
+		return choice, err
+	}
+	return s.in(scope{db: db})
+}
+
+// forNode chooses keys to evict at a limit of the node. They come from the first database in the ranking that yields any. Jobs
+// come last, and only with takesJobs. timed reports whether only keys with a TTL may be evicted.
+func (s *search) forNode(r *ranking, takesJobs bool) (choice keyspace.Choice, timed bool, err error) {
+	order, exhausted := r.order(s.shard), true
+	for _, db := range order {
+		choice, err = s.exceptJobs(db, r.queues.Has(db))
+		if err != nil || len(choice.Keys) > 0 {
+			return choice, s.policy.database(db).rule.Timed, err
+		}
+		s.shard.noteOnlySpared(db)
+		exhausted = exhausted && choice.Exhausted
+	}
+	for _, db := range r.queuesBySize(s.shard) {
+		if !takesJobs { // the next ranking knows that only jobs are left here
+			return keyspace.Choice{Exhausted: r.isInDoubt}, false, nil
+		}
+		choice, err = s.in(scope{db: db})
+		if err != nil || len(choice.Keys) > 0 {
+			return choice, false, err
 		}
 		exhausted = exhausted && choice.Exhausted
 	}
 	return keyspace.Choice{Exhausted: exhausted}, false, nil
-}
-
-// countUsed returns the number of databases that have keys or remnants.
-func countUsed(sizes []keyspace.DatabaseSize) (n int) {
-	for _, s := range sizes {
-		if s.Keys+s.Remnants > 0 {
-			n++
-		}
-	}
-	return n
-}
-
-// evictionOrder returns the databases whose policies let them lose keys, starting with the one that is furthest above
-// its share. A database's share is its limit, or else the average size of the databases that have keys. Queues come last.
-func evictionOrder(p *Policy, sizes []keyspace.DatabaseSize, queues keyspace.DatabaseSet) (order []int) {
-	var total, used float64
-	for db, s := range sizes {
-		if d := p.database(db); s.Keys+s.Remnants > 0 {
-			total, used = total+float64(s.Bytes), used+1
-			if d.evicts && (!d.rule.Timed || s.Timed+s.Remnants > 0) {
-				order = append(order, db)
-			}
-		}
-	}
-	fill := func(db int) float64 {
-		return float64(sizes[db].Bytes) / cmp.Or(float64(p.database(db).maxBytes)*float64(sizes[db].Slots)/keyspace.SlotCount, total/used, 1)
-	}
-	rank := func(db int) int {
-		if queues.Has(db) {
-			return 1
-		}
-		return 0
-	}
-	slices.SortStableFunc(order, func(a, b int) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(fill(b), fill(a))) })
-	return order
 }

@@ -2,7 +2,7 @@ package governor
 
 import (
 	"cmp"
-	"slices"
+	"sort"
 	"time"
 )
 
@@ -22,11 +22,12 @@ const (
 
 	maxDiskPerByte      = 1.5 // of keys and values
 	diskHeadroomDivisor = 32  // of a neighbor's bound, by which its own shards can grow between two polls
-	minKeyRoomDivisor   = 8   // of a neighbor's capacity, which remains for keys while feeds await their trimming
+	minKeyRoomDivisor   = 8   // of a neighbor's capacity, which remains for keys beside untrimmed feeds, or beside jobs
 )
 
 // Size is the size of a shard's live data. Feeds is the part that its own quota limits, and that eviction cannot free.
-type Size struct{ Total, Feeds int64 }
+// Jobs is the part that eviction takes last.
+type Size struct{ Total, Feeds, Jobs int64 }
 
 // PlausibleDiskSize caps the estimated size of a shard's live data, given the size of its keys and values. After many
 // deletions, the estimate can briefly be several times too high.
@@ -74,21 +75,31 @@ func (n Neighbor) limit(own int64) int64 {
 func (n Neighbor) SharesFeedQuota(own int64) bool { return n.limit(own) > 0 && n.Limit-own <= own/16 }
 
 // fairPart returns the size up to which a shard may grow within a capacity. All feeds keep their room. The rest is divided
-// equally, except that smaller shards leave what they do not use to the larger ones.
+// equally, except that smaller shards leave what they do not use to the larger ones, and that a shard gets more if its jobs need it.
 func (n Neighbor) fairPart(capacity int64, shard Size) int64 {
 	feeds := min(shard.Feeds, shard.Total)
-	room, keys := capacity-feeds, make([]int64, len(n.Others))
-	for i, s := range n.Others {
-		keys[i] = max(s.Total-s.Feeds, 0)
-		room -= s.Total - keys[i]
+	room, jobs := capacity-feeds, roomForJobs(shard)
+	for _, s := range n.Others {
+		room -= min(s.Feeds, s.Total)
+		jobs += roomForJobs(s)
 	}
 	room = max(room, capacity/minKeyRoomDivisor)
-	slices.Sort(keys)
-	for i, size := range keys {
-		room -= min(size, room/int64(len(keys)+1-i))
+	granted := min(1, float64(room-room/minKeyRoomDivisor)/float64(max(jobs, 1)))
+	partAt := func(s Size, equalPart int) int64 {
+		return max(int64(equalPart), int64(granted*float64(roomForJobs(s))))
 	}
-	return feeds + room
+	tooLarge := sort.Search(int(room)+1, func(equalPart int) bool {
+		used := partAt(shard, equalPart)
+		for _, s := range n.Others {
+			used += min(max(s.Total-s.Feeds, 0), partAt(s, equalPart))
+		}
+		return used > room
+	})
+	return feeds + partAt(shard, tooLarge-1)
 }
+
+// roomForJobs returns the size that a shard needs for its jobs, which may grow until the next report.
+func roomForJobs(s Size) int64 { return s.Jobs + s.Jobs/8 }
 
 // Ceiling holds the limits that a shard has from its neighbors. The zero value has none.
 type Ceiling struct {

@@ -10,12 +10,16 @@ func TestFairPart(t *testing.T) {
 		want   int64
 	}{
 		{"an empty shard leaves all room", Size{}, []Size{{}}, 1200},
-		{"a small shard keeps its data", Size{}, []Size{{100, 0}}, 1100},
-		{"large shards get equal parts", Size{}, []Size{{5000, 0}, {900, 0}}, 400},
-		{"small and large shards", Size{}, []Size{{900, 0}, {200, 0}}, 500},
-		{"its own feed", Size{700, 600}, []Size{{900, 0}}, 900},
-		{"another shard's feed", Size{}, []Size{{1000, 600}}, 300},
-		{"feeds fill the node", Size{700, 600}, []Size{{700, 600}}, 675},
+		{"a small shard keeps its data", Size{}, []Size{{100, 0, 0}}, 1100},
+		{"large shards get equal parts", Size{}, []Size{{5000, 0, 0}, {900, 0, 0}}, 400},
+		{"small and large shards", Size{}, []Size{{900, 0, 0}, {200, 0, 0}}, 500},
+		{"its own feed", Size{700, 600, 0}, []Size{{900, 0, 0}}, 900},
+		{"another shard's feed", Size{}, []Size{{1000, 600, 0}}, 300},
+		{"feeds fill the node", Size{700, 600, 0}, []Size{{700, 600, 0}}, 675},
+		{"a few jobs", Size{700, 0, 80}, []Size{{900, 0, 160}}, 600},
+		{"its own jobs", Size{800, 0, 800}, []Size{{900, 0, 0}}, 900},
+		{"another shard's jobs", Size{900, 0, 0}, []Size{{800, 0, 800}}, 400},
+		{"jobs fill the node", Size{1600, 0, 1600}, []Size{{900, 0, 0}}, 1050},
 	} {
 		if got := (Neighbor{Others: c.others}).fairPart(1200, c.shard); got != c.want {
 			t.Errorf("%s: %d of 1200, want %d", c.name, got, c.want)

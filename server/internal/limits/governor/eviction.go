@@ -10,9 +10,12 @@ import (
 // diskTarget, each byte that is added evicts from zero to two bytes, so the size settles in between. Any excess above
 // diskTarget is evicted at once.
 //
-// Each node evicts only from the shards that it leads, in proportion to their sizes. The gradual rule keeps those sizes
-// stable when the estimates of two nodes differ: with one threshold, the node with the higher estimate would do all
-// evictions, and its shards would shrink without limit.
+// Each node evicts only from the shards that it leads, in proportion to what they hold of the databases that must lose keys first.
+// The gradual rule keeps their sizes stable when the estimates of two nodes differ: with one threshold, the node with the higher
+// estimate would do all evictions, and its shards would shrink without limit.
+
+// NeedsEviction reports whether EvictionDebt can be positive at a size.
+func NeedsEviction(size float64, bound int64) bool { return size > float64(diskLow(bound)) }
 
 // EvictionDebt returns how many bytes remain to be evicted from a share of the data. debt is the previous result, size
 // the projected size of all data and the log, and added the bytes that all shards have gained since the previous call.

@@ -12,7 +12,18 @@ package governor
 type MemoryLimits struct {
 	Bound, Low int64
 	Node       int64 // the limit for all shards of the node
+	Shelter    Shelter
 }
+
+// Shelter describes how far other shards have made room for a shard; see GiveShelter.
+type Shelter uint8
+
+// The values of Shelter.
+const (
+	NoShelter Shelter = iota
+	FullShelter
+	PartialShelter // the other shards are at their floor
+)
 
 // evictionMargin returns how far below a limit eviction starts.
 func evictionMargin(bound int64) int64 { return min(max(bound/32, 64<<10), 8<<20) }
@@ -27,6 +38,15 @@ func InMemoryLimits(share int64) MemoryLimits {
 
 // EvictionTarget returns the size at which eviction stops.
 func (m *MemoryLimits) EvictionTarget() int64 { return m.Low - (m.Bound-m.Low)/4 }
+
+// Spare returns by how much a shard's data is below the size at which eviction stops. The room of a shelter does not count.
+func (m *MemoryLimits) Spare(used int64) int64 {
+	spare := m.EvictionTarget() - used
+	if m.Shelter == FullShelter && spare > 0 {
+		return max(spare-evictionMargin(used), 0)
+	}
+	return spare
+}
 
 // TinyDataLimit reports whether maxmemory is set but below MinFront, and returns how many bytes of data it then
 // allows. No server can run in so little memory, but application tests use such values to provoke out-of-memory errors.
@@ -114,6 +134,36 @@ func Shares(budget int64, used []int64) []int64 {
 		}
 	}
 	return list
+}
+
+// GiveShelter changes the result of Shares for data that must stay in memory, so that the sheltered shards need not evict keys. The
+// others give way, down to their floor.
+func GiveShelter(shares, used []int64, sheltered []bool) Shelter {
+	var budget, lacking, spare int64
+	for _, s := range shares {
+		budget += s
+	}
+	floor := budget / int64(len(shares)) / ShareFloorDivisor
+	lacks := func(i int) int64 { return max(used[i]+2*evictionMargin(used[i])-shares[i], 0) }
+	for i, s := range shares {
+		if sheltered[i] {
+			lacking += lacks(i)
+		} else {
+			spare += max(s-floor, 0)
+		}
+	}
+	moved := float64(min(lacking, spare))
+	for i, s := range shares {
+		if sheltered[i] {
+			shares[i] += int64(moved * float64(lacks(i)) / float64(max(lacking, 1)))
+		} else {
+			shares[i] -= int64(moved * float64(max(s-floor, 0)) / float64(max(spare, 1)))
+		}
+	}
+	if lacking > spare {
+		return PartialShelter
+	}
+	return FullShelter
 }
 
 // ColdMemory has a size for each use of memory that describes a shard's cold keys.

@@ -122,3 +122,21 @@ func TestConnectionCharge(t *testing.T) {
 		}
 	}
 }
+
+func TestGiveShelter(t *testing.T) {
+	for name, c := range map[string]struct {
+		used, want []int64 // in MB; the first shard is sheltered, and the budget is 64 MB
+		shelter    Shelter
+	}{
+		"free memory":    {[]int64{16, 32}, []int64{24, 40}, FullShelter},
+		"a larger cache": {[]int64{32, 96}, []int64{34, 30}, FullShelter},
+		"too many jobs":  {[]int64{96, 32}, []int64{56, 8}, PartialShelter},
+	} {
+		used := []int64{c.used[0] * mb, c.used[1] * mb}
+		shares := Shares(64*mb, used)
+		shelter := GiveShelter(shares, used, []bool{true, false})
+		if shares[0] != c.want[0]*mb || shares[1] != c.want[1]*mb || shelter != c.shelter {
+			t.Errorf("%s: shares %v and shelter %d, want %v MB and %d", name, shares, shelter, c.want, c.shelter)
+		}
+	}
+}

@@ -51,11 +51,13 @@ func (mgr *Manager) Divide(opening ...*Shard) {
 	}
 	p := mgr.Policy()
 	used, withCold := make([]int64, len(shards)), make([]int64, len(shards))
+	sheltered := make([]bool, len(shards))
 	var data int64
 	for i, sh := range shards {
 		used[i] = sh.Engine.Keys().Used()
 		withCold[i] = used[i] + sh.coldMemory().Total()
 		data += withCold[i]
+		sheltered[i] = sh.eviction.WantsShelter()
 	}
 	mgr.Views.SetMemory(mgr.frontBudget(p))
 	list := make([]int64, len(shards))
@@ -68,8 +70,12 @@ func (mgr *Manager) Divide(opening ...*Shard) {
 		list = governor.Shares(budget, withCold)
 	}
 	var small []int64
+	var shelter governor.Shelter
 	if p.Tiny {
 		small = governor.Shares(p.TinyLimit, used)
+		shelter = governor.GiveShelter(small, used, sheltered)
+	} else if p.AllInMemory && budget > 0 {
+		shelter = governor.GiveShelter(list, withCold, sheltered)
 	}
 	onHeap := forSearch + clientHeap
 	defer func() { mgr.chargedHeap.Store(onHeap) }()
@@ -86,6 +92,9 @@ func (mgr *Manager) Divide(opening ...*Shard) {
 		} else if p.AllInMemory && p.Budget > 0 {
 			m = governor.InMemoryLimits(list[i])
 			m.Node = budget
+		}
+		if sheltered[i] {
+			m.Shelter = shelter
 		}
 		sh.eviction.SetMemoryLimits(m)
 	}

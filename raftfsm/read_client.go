@@ -288,6 +288,8 @@ func (c *readClient) handle(link *readLink, term uint64, m reads.Message) {
 		link.answer(reads.Message{Kind: reads.Echo, ID: m.ID, Term: c.term(), Index: p.Applied, Commit: p.Begun})
 	case reads.Release:
 		c.handleRelease(reads.Position{Index: m.Commit, Term: term})
+	case reads.Uses:
+		c.group.readServer.queueUsage(m)
 	case reads.Recall:
 		c.mu.Lock()
 		c.returnLeaseLocked()

@@ -50,6 +50,16 @@ func (l *readLink) send(m reads.Message) {
 	wakeUp(l.wake)
 }
 
+// sendIfIdle is send for a message that may be lost. It is dropped on a slow link, which it could otherwise overflow.
+func (l *readLink) sendIfIdle(m reads.Message) {
+	l.mu.Lock()
+	isIdle := len(l.mu.unsent) < maxLinkBacklog/64
+	l.mu.Unlock()
+	if isIdle {
+		l.send(m)
+	}
+}
+
 // answer is send for the handler of incoming messages. The reading goroutine writes the answers itself, once it has handled all
 // messages that have arrived. It does not read while that blocks, so only one end of a link may answer in this way.
 func (l *readLink) answer(m reads.Message) {

@@ -17,7 +17,7 @@ import (
 const (
 	// commitNoticeDelay is how long after the last commit a follower is sent its index, if none of its reads depends on it.
 	commitNoticeDelay = 10 * time.Millisecond
-	// maxQueuedUsage limits the followers' usage reports that wait to be applied. Further ones are dropped.
+	// maxQueuedUsage limits the usage reports that wait to be applied. Further ones are dropped.
 	maxQueuedUsage = 8
 )
 
@@ -25,10 +25,10 @@ const (
 type readServer struct {
 	group   *Group
 	leases  bool
-	usage   chan []byte
-	notice  *time.Timer   // fires when the commit index is due for all followers
-	lastID  atomic.Uint64 // of links
-	changes atomic.Int32  // configuration changes in progress
+	usage   chan reads.Message // of the kinds Usage and Uses
+	notice  *time.Timer        // fires when the commit index is due for all followers
+	lastID  atomic.Uint64      // of links
+	changes atomic.Int32       // configuration changes in progress
 
 	subscribedUntil atomic.Int64 // the uptime until which a follower wants releases
 	hasReleased     atomic.Bool  // mu.releases has unapplied entries; written under mu
@@ -59,7 +59,7 @@ type linkedFollower struct {
 }
 
 func newReadServer(g *Group) *readServer {
-	s := &readServer{group: g, leases: g.followerLeaseLength() > 0, usage: make(chan []byte, maxQueuedUsage), notice: time.NewTimer(never)}
+	s := &readServer{group: g, leases: g.followerLeaseLength() > 0, usage: make(chan reads.Message, maxQueuedUsage), notice: time.NewTimer(never)}
 	s.notice.Stop()
 	s.mu.grants.Length = g.followerLeaseLength()
 	return s
@@ -82,8 +82,8 @@ func (s *readServer) run() {
 	goroutines.Go(func() { // ApplyUsage may wait for a long entry or the disk
 		for {
 			select {
-			case report := <-s.usage:
-				s.applyUsage(report)
+			case m := <-s.usage:
+				s.applyUsage(m)
 			case <-g.closing:
 				return
 			}
@@ -100,9 +100,33 @@ func (s *readServer) run() {
 	}
 }
 
-func (s *readServer) applyUsage(report []byte) {
-	if s.group.CanRead() {
-		s.group.opts.Reads.Host.ApplyUsage(report)
+// queueUsage has a report applied in the background, unless too many are waiting.
+func (s *readServer) queueUsage(m reads.Message) {
+	select {
+	case s.usage <- m:
+	default:
+	}
+}
+
+func (s *readServer) applyUsage(m reads.Message) {
+	switch host := s.group.opts.Reads.Host; {
+	case m.Kind == reads.Uses:
+		host.ApplySharedUses(m.Data)
+	case s.group.CanRead():
+		host.ApplyUsage(m.Data)
+	}
+}
+
+// ShareUses sends a report of at most reads.MaxData bytes to the followers, for reads.Host.ApplySharedUses. It does not block.
+func (g *Group) ShareUses(report []byte) {
+	s := g.readServer
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, f := range s.mu.followers {
+		f.sendIfIdle(reads.Message{Kind: reads.Uses, Data: report})
 	}
 }
 
@@ -160,10 +184,7 @@ func (s *readServer) handle(f *linkedFollower, m reads.Message) {
 	case reads.Subscribe:
 		s.subscribe(f)
 	case reads.Usage:
-		select {
-		case s.usage <- m.Data:
-		default:
-		}
+		s.queueUsage(m)
 	case reads.Echo:
 		s.mu.Lock()
 		f.probes, f.silentSince = max(f.probes-1, 0), s.group.Uptime()

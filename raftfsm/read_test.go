@@ -38,13 +38,14 @@ func (p *readPort) Accept() (net.Conn, error) {
 	}
 }
 
-func (p *readPort) Close() error         { close(p.closed); return nil }
-func (p *readPort) Addr() net.Addr       { return nil }
-func (p *readPort) NeedsAllReads() bool  { return p.needsAll.Load() }
-func (p *readPort) NeedsAllWrites() bool { return p.needsWrites.Load() }
-func (p *readPort) CollectUsage(bool)    {}
-func (p *readPort) TakeUsage() []byte    { return nil }
-func (p *readPort) ApplyUsage([]byte)    {}
+func (p *readPort) Close() error           { close(p.closed); return nil }
+func (p *readPort) Addr() net.Addr         { return nil }
+func (p *readPort) NeedsAllReads() bool    { return p.needsAll.Load() }
+func (p *readPort) NeedsAllWrites() bool   { return p.needsWrites.Load() }
+func (p *readPort) CollectUsage(bool)      {}
+func (p *readPort) TakeUsage() []byte      { return nil }
+func (p *readPort) ApplyUsage([]byte)      {}
+func (p *readPort) ApplySharedUses([]byte) {}
 
 // lossyConn discards its output while lost is set.
 type lossyConn struct {

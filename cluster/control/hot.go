@@ -17,14 +17,22 @@ const pathHot = "/v1/hot/"
 // HotQuery is a request for a shard's hot key list.
 type HotQuery struct {
 	Known string // identifies the caller's copy; if that is current, the response is empty
+	Ages  bool   // asks for the order in which all keys were used instead
 }
 
-func parseHotQuery(r *http.Request) *HotQuery { return &HotQuery{r.URL.Query().Get("known")} }
+func parseHotQuery(r *http.Request) *HotQuery {
+	query := r.URL.Query()
+	return &HotQuery{Known: query.Get("known"), Ages: query.Has("ages")}
+}
 
 // Hot fetches a shard's hot key list from its leader at address, and writes it to to. It writes nothing if the list
-// matches known.
-func (c *Client) Hot(ctx context.Context, address string, shard uint32, known string, to io.Writer) error {
-	s, err := c.stream(ctx, address, pathHot+strconv.FormatUint(uint64(shard), 10)+"?known="+url.QueryEscape(known))
+// matches q.Known.
+func (c *Client) Hot(ctx context.Context, address string, shard uint32, q HotQuery, to io.Writer) error {
+	query := url.Values{"known": {q.Known}}
+	if q.Ages {
+		query.Set("ages", "")
+	}
+	s, err := c.stream(ctx, address, pathHot+strconv.FormatUint(uint64(shard), 10)+"?"+query.Encode())
 	if err != nil {
 		return err
 	}

@@ -287,14 +287,15 @@ func (v *Victims) stillEligibleLocked(x victim) bool {
 	if it.Tombstone || v.rule.Timed && it.Expire == 0 || v.spares(isLimiter(&it)) || v.sparesJob(it.Kind, it.Expire) {
 		return false
 	}
-	return v.score(f.Recency(&l), it.Expire) >= x.score
+	return v.score(x.Key, f.Recency(&l), it.Expire) >= x.score
 }
 
-// score rates a key with the given recency word and expiry time under the rule. Higher scores are evicted first.
-func (v *Victims) score(use uint32, expire int64) uint64 {
+// score rates a key with the given recency word and expiry time under the rule. Higher scores are evicted first. The caller
+// holds the shared lock.
+func (v *Victims) score(k Key, use uint32, expire int64) uint64 {
 	u := &v.ks.usage
 	if byUse := v.rule.Prefer == LeastRecent || v.rule.Prefer == LeastFrequent; byUse && front.IsUnused(use) {
-		return math.MaxUint64 // like a cold key, it precedes the others
+		return v.scoreUnused(&front.Loc{Space: v.ks.mu.dbs[k.DB], Hash: v.ks.hash(k.Key)})
 	}
 	switch now := u.clock.Load(); v.rule.Prefer {
 	case LeastRecent:
@@ -305,6 +306,19 @@ func (v *Victims) score(use uint32, expire int64) uint64 {
 		return math.MaxUint64 - uint64(expire)
 	}
 	return 0
+}
+
+// scoreUnused rates a key that has been loaded but not used, as after a restart. It ranks like a cold key.
+func (v *Victims) scoreUnused(l *front.Loc) uint64 {
+	const aboveUsedKeys = 1 << 32
+	u, f := &v.ks.usage, v.ks.front
+	if use, ok := f.PastUse(l); ok && v.rule.Prefer == LeastFrequent {
+		return math.MaxUint8 - uint64(u.lfuParams().Frequency(use, u.clock.Load()))
+	}
+	if age, ok := f.ColdAge(l); ok {
+		return aboveUsedKeys + uint64(age)
+	}
+	return math.MaxUint64
 }
 
 // sampleLocked offers a sample of a database's resident keys to the pool.
@@ -327,7 +341,7 @@ func (v *Victims) offerToPool(db int, s front.Sampled) {
 	if !v.ownsKey(db, s.Key) || v.isProtectedLocked(db, s.Key, false) || v.spares(isLimiter(&s.Item)) || v.sparesJob(s.Kind, s.Expire) {
 		return
 	}
-	score := v.score(s.Use, s.Expire)
+	score := v.score(Key{db, s.Key}, s.Use, s.Expire)
 	if len(v.pool) == evictionPoolSize && score <= v.pool[0].score {
 		return
 	}

@@ -21,7 +21,8 @@ type usageTracker struct {
 	hasAges     atomic.Bool // likewise for SetAgesLimit
 	stampsHeads atomic.Bool // an entry of stampsLevel has been applied
 
-	counts usageCounts
+	counts usageCounts // of a follower
+	shared usageCounts // of the leader
 }
 
 // SetRecencyClock advances the local clock for access tracking. It counts seconds since an arbitrary whole minute. The
@@ -72,7 +73,12 @@ func (tx *Tx) touch(l *front.Loc) {
 	if c := &tx.ks.usage.counts; c.enabled.Load() && tx.mode != Writing && tx.countedHash != l.Hash {
 		c.add(tx.db, l)
 	}
-	tx.ks.front.Touch(l, tx.nextUse(l, tx.ks.front.Recency(l)))
+	before := tx.ks.front.Recency(l)
+	after := tx.nextUse(l, before)
+	if before != after && tx.mode != Writing {
+		tx.ks.usage.shareUse(tx.db, l, before, after)
+	}
+	tx.ks.front.Touch(l, after)
 	tx.countedHash = l.Hash
 }
 

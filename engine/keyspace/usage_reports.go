@@ -13,13 +13,14 @@ import (
 
 // The leader chooses the keys to evict and lists the hot ones, so it must know of the reads that its followers answer. A
 // follower counts them by key, and sends reports. Like recency, they are not part of the replicated state, and may be lost.
+// In the other direction, the leader reports the keys that were read anywhere, so that a successor evicts the same ones.
 // Integers are little-endian:
 //
 //	seed      8 bytes  hash seed
 //	for each key:
 //	  key     8 bytes  slot above the hash of 48 bits
 //	  db      1 byte
-//	  reads   1 byte
+//	  reads   1 byte   from the leader: the key's access counter
 
 const (
 	usageRecordSize = 10
@@ -28,6 +29,8 @@ const (
 	maxStripeKeys = 2048
 	// maxUsageLoads limits the cold keys that the leader loads for one report.
 	maxUsageLoads = 32
+	// sharedUseSeconds is how often the leader reports a key that is read constantly, unless its counter changes.
+	sharedUseSeconds = 8
 )
 
 // usageCounts counts the reads of each key since the last report.
@@ -44,7 +47,10 @@ type usedKey struct {
 	db          uint8
 }
 
-func (c *usageCounts) add(db int, l *front.Loc) {
+func (c *usageCounts) add(db int, l *front.Loc) { c.raise(db, l, 1, 0) }
+
+// raise adds step to a key's number, and raises that to at least floor.
+func (c *usageCounts) raise(db int, l *front.Loc, step, floor uint8) {
 	s, k := &c.stripes[l.Hash%usageStripes], usedKey{uint64(l.Slot)<<48 | l.Hash, uint8(db)}
 	s.Lock()
 	defer s.Unlock()
@@ -52,7 +58,18 @@ func (c *usageCounts) add(db int, l *front.Loc) {
 		s.reads = map[usedKey]uint8{}
 	}
 	if n := s.reads[k]; n < math.MaxUint8 && (n > 0 || len(s.reads) < maxStripeKeys) {
-		s.reads[k] = n + 1
+		s.reads[k] = max(n+step, floor)
+	}
+}
+
+// shareUse notes for the followers that a read has changed the recency word of the key at l.
+func (u *usageTracker) shareUse(db int, l *front.Loc, before, after uint32) {
+	if before == after || !u.shared.enabled.Load() {
+		return
+	}
+	now, counter := u.clock.Load(), uint8(after)
+	if counter != uint8(before) || front.Idle(before, now) > now%sharedUseSeconds {
+		u.shared.raise(db, l, 0, max(counter, 1))
 	}
 }
 
@@ -69,15 +86,29 @@ func (ks *Keyspace) UsageReports() *UsageReports { return &UsageReports{ks: ks} 
 func (u *UsageReports) Collect(on bool) { u.ks.usage.counts.enabled.Store(on) }
 
 // Append appends a report of the reads since the last call, unless there were none. It does not wait for the shard's lock.
-func (u *UsageReports) Append(b []byte) []byte {
+func (u *UsageReports) Append(b []byte) []byte { return u.append(b, &u.ks.usage.counts) }
+
+// TakeShared returns the leader's report since the last call, or nil. on starts or stops collecting for the next one.
+func (u *UsageReports) TakeShared(on bool) []byte {
+	shared := &u.ks.usage.shared
+	if wasOn := shared.enabled.Swap(on); !wasOn {
+		return nil
+	}
+	if report := u.append(nil, shared); len(report) > 0 {
+		return report
+	}
+	return nil
+}
+
+func (u *UsageReports) append(b []byte, c *usageCounts) []byte {
 	if u.ks.TryRLock() {
 		u.seed.Store(u.ks.mu.seed)
 		u.ks.RUnlock()
 	}
 	empty := len(b)
 	b = binary.LittleEndian.AppendUint64(b, u.seed.Load())
-	for i := range u.ks.usage.counts.stripes {
-		s := &u.ks.usage.counts.stripes[i]
+	for i := range c.stripes {
+		s := &c.stripes[i]
 		s.Lock()
 		b = slices.Grow(b, len(s.reads)*usageRecordSize)
 		for k, n := range s.reads {
@@ -98,32 +129,53 @@ func (u *UsageReports) Append(b []byte) []byte {
 // Apply counts the reads in another replica's report as local accesses. A cold key usually stays cold, and only its age and
 // counter change. A few that were read repeatedly are loaded, so that they appear in the list of hot keys.
 func (u *UsageReports) Apply(report []byte, random uint64) error {
-	if len(report) < 8 {
-		return nil
-	}
-	ks, seed, tx := u.ks, binary.LittleEndian.Uint64(report), Tx{ks: u.ks, lfuRandState: random}
+	ks, tx := u.ks, Tx{ks: u.ks, lfuRandState: random}
 	var hot []hotEntry
-	for rest := report[8:]; len(rest) >= usageRecordSize; {
-		ks.mu.Lock()
-		for n := 0; n < hotStep && len(rest) >= usageRecordSize; n, rest = n+1, rest[usageRecordSize:] {
-			if n%front.Window == 0 {
-				ks.prefetchUsedKeys(rest)
-			}
-			db, at, reads, valid := decodeUsage(rest)
-			if seed != ks.mu.seed || !valid {
-				continue
-			}
-			if cold := tx.countUses(db, at, reads); cold && reads > 1 && len(hot) < maxUsageLoads {
-				hot = append(hot, hotEntry{Position: at, part: uint32(db)<<15 | uint32(at.Slot)})
-			}
+	ks.eachReported(report, func(db int, at store.Position, reads uint8) {
+		if cold := tx.countUses(db, at, reads); cold && reads > 1 && len(hot) < maxUsageLoads {
+			hot = append(hot, hotEntry{Position: at, part: uint32(db)<<15 | uint32(at.Slot)})
 		}
-		ks.mu.Unlock()
-	}
+	})
 	if budget := ks.budget.Load(); len(hot) == 0 || budget > 0 && ks.Used() > budget {
 		return nil
 	}
 	_, err := ks.loadHotBatch(hot, front.NewFrequency+1)
 	return err
+}
+
+// ApplyShared records the keys in a result of the leader's TakeShared as just used. It loads none.
+func (u *UsageReports) ApplyShared(report []byte) {
+	ks, rank := u.ks, u.ks.usage.evictionRank()
+	ks.eachReported(report, func(db int, at store.Position, counter uint8) {
+		use := front.WithFrequency(ks.usage.clock.Load(), counter)
+		switch l := ks.front.At(ks.mu.dbs[db], at.Slot, at.Hash); {
+		case l.Known() || l.HasHead():
+			ks.front.Touch(&l, use)
+		case !l.Final():
+			ks.front.TouchCold(&l, use, rank)
+		}
+	})
+	ks.usage.lastUse.Store(ks.usage.clock.Load())
+}
+
+// eachReported calls visit for the valid records of a report, under the exclusive lock, which it releases between steps.
+func (ks *Keyspace) eachReported(report []byte, visit func(db int, at store.Position, n uint8)) {
+	if len(report) < 8 {
+		return
+	}
+	seed := binary.LittleEndian.Uint64(report)
+	for rest := report[8:]; len(rest) >= usageRecordSize; {
+		ks.mu.Lock()
+		for i := 0; i < hotStep && len(rest) >= usageRecordSize; i, rest = i+1, rest[usageRecordSize:] {
+			if i%front.Window == 0 {
+				ks.prefetchUsedKeys(rest)
+			}
+			if db, at, n, valid := decodeUsage(rest); valid && seed == ks.mu.seed {
+				visit(db, at, n)
+			}
+		}
+		ks.mu.Unlock()
+	}
 }
 
 // decodeUsage decodes the first of the records of a report.
@@ -160,10 +212,15 @@ func (tx *Tx) countUses(db int, at store.Position, n uint8) (cold bool) {
 	default:
 		use, cold = tx.ks.coldUse(&l), true
 	}
+	before := use
+	if cold {
+		before = tx.ks.filledUse()
+	}
 	for range n {
 		tx.countedHash = 0
 		use = tx.nextUse(&l, use)
 	}
+	tx.ks.usage.shareUse(db, &l, before, use)
 	if cold {
 		f.TouchCold(&l, use, tx.ks.usage.evictionRank())
 	} else {

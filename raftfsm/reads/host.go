@@ -28,4 +28,6 @@ type Host interface {
 	TakeUsage() []byte
 	// ApplyUsage counts the reads in a follower's report as the leader's own.
 	ApplyUsage(report []byte)
+	// ApplySharedUses records the reads in a report that the leader has sent to its followers.
+	ApplySharedUses(report []byte)
 }

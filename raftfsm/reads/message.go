@@ -29,6 +29,7 @@ const (
 	Probe  Kind = 9 // ID; asks for an Echo
 
 	Release Kind = 11 // the leader has stored its log up to Commit
+	Uses    Kind = 12 // Data reports the keys that were read on any replica
 )
 
 // Flags of a Request.

@@ -51,6 +51,7 @@ func (n *Node) manageMemory(ctx context.Context) {
 				sh.Engine.Keys().SetRecencyClock(now)
 				sh.Engine.Keys().Measure()
 				sh.Engine.Keys().SetSoleReplica(sh.Group.IsAlone())
+				sh.shareUses()
 			})
 			n.refreshSummaries()
 			n.memory.Divide()

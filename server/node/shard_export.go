@@ -27,7 +27,7 @@ func (m *Member) openSnapshot(ctx context.Context, id uint32, hot *control.HotQu
 	}
 	if hot != nil {
 		defer sh.Unuse()
-		return sh.warmup.OpenFile(hot)
+		return sh.warmup.OpenFile(ctx, hot, len(m.node.Local()))
 	}
 	if m.exports.Add(1) > maxExports {
 		m.exports.Add(-1)

@@ -86,3 +86,22 @@ func (h *readHost) ApplyUsage(report []byte) {
 		sh.Node.log.Debug("cannot load the keys that a follower reads often", "shard", sh.ID, "error", err)
 	}
 }
+
+func (h *readHost) ApplySharedUses(report []byte) {
+	if h.shard.Use() {
+		defer h.shard.Unuse()
+		h.keys.ApplyShared(report)
+	}
+}
+
+// shareUses reports the recent reads to the followers, if this replica leads and a policy evicts by them.
+func (sh *Shard) shareUses() {
+	keys := sh.readHost.keys
+	if keys == nil {
+		return
+	}
+	on := sh.Group.CanRead() && !sh.Group.IsAlone() && sh.Node.evictor.Policy().RanksByUse()
+	if report := keys.TakeShared(on); report != nil {
+		sh.Group.ShareUses(report)
+	}
+}

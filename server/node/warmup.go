@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -57,11 +58,11 @@ func (h warmupHost) LoadWhile(ctx context.Context, shard uint32, more func() boo
 	}
 }
 
-func (h warmupHost) FetchHotFile(ctx context.Context, from metadata.NodeID, shard uint32, known string, to io.Writer) error {
+func (h warmupHost) FetchHotFile(ctx context.Context, from metadata.NodeID, shard uint32, q control.HotQuery, to io.Writer) error {
 	m := h.node.Member
 	address := m.resolveAddress(raft.ServerID(from))
 	if address == "" {
 		return raftfsm.ErrNotLeader
 	}
-	return m.Client.Hot(ctx, string(address), shard, known, to)
+	return m.Client.Hot(ctx, string(address), shard, q, to)
 }

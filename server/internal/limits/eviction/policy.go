@@ -66,7 +66,16 @@ func (p *Policy) Settings(db int) metadata.DatabaseConfig {
 // RanksColdKeysBy reports whether cold keys are evicted by the given preference. Their recency or frequency must then be
 // remembered when they leave memory.
 func (p *Policy) RanksColdKeysBy(prefer keyspace.Preference) bool {
-	return p.Evicts && !p.AllInMemory && (p.evictsByDefault && p.rule.Prefer == prefer ||
+	return !p.AllInMemory && p.ranksBy(prefer)
+}
+
+// RanksByUse reports whether reads affect which keys are evicted.
+func (p *Policy) RanksByUse() bool {
+	return p.ranksBy(keyspace.LeastRecent) || p.ranksBy(keyspace.LeastFrequent)
+}
+
+func (p *Policy) ranksBy(prefer keyspace.Preference) bool {
+	return p.Evicts && (p.evictsByDefault && p.rule.Prefer == prefer ||
 		slices.ContainsFunc(p.databases, func(c metadata.DatabaseConfig) bool {
 			d := p.database(c.DB)
 			return d.evicts && d.rule.Prefer == prefer

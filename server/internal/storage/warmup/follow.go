@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/platform/process"
 )
@@ -45,7 +46,7 @@ func (sh *Shard) loadLeaderHotList(ctx context.Context, more func() bool) bool {
 	if l.loadedID != "" && process.Uptime() < l.nextFetch {
 		return true
 	}
-	file, err := sh.fetchHotFile(ctx, l.loadedID)
+	file, err := sh.fetchHotFile(ctx, control.HotQuery{Known: l.loadedID})
 	if err != nil {
 		sh.log.Debug("cannot fetch the leader's hot key list", "shard", sh.ID, "error", err)
 		return false
@@ -54,7 +55,8 @@ func (sh *Shard) loadLeaderHotList(ctx context.Context, more func() bool) bool {
 		return l.loadedID != ""
 	}
 	done := false
-	list, err := parseHotFile(file)
+	var list keyspace.HotList
+	list, err = unsealFile(hotMagic, file)
 	if err == nil {
 		sh.loaded.Store(0)
 		sh.total.Store(int64(list.Len()))
@@ -72,8 +74,8 @@ func (sh *Shard) loadLeaderHotList(ctx context.Context, more func() bool) bool {
 }
 
 // fetchHotFile fetches the leader's hot key file. The result is empty if the leader has none, or if its hotFileID
-// equals known.
-func (sh *Shard) fetchHotFile(ctx context.Context, known string) ([]byte, error) {
+// equals q.Known.
+func (sh *Shard) fetchHotFile(ctx context.Context, q control.HotQuery) ([]byte, error) {
 	_, leader := sh.Group.Leader()
 	if leader == "" {
 		return nil, raftfsm.ErrNotLeader
@@ -81,7 +83,7 @@ func (sh *Shard) fetchHotFile(ctx context.Context, known string) ([]byte, error)
 	ctx, cancel := context.WithTimeout(ctx, SaveInterval)
 	defer cancel()
 	var file hotFileBuffer
-	err := sh.node.FetchHotFile(ctx, metadata.NodeID(leader), sh.ID, known, &file)
+	err := sh.node.FetchHotFile(ctx, metadata.NodeID(leader), sh.ID, q, &file)
 	return file.bytes, err
 }
 
@@ -99,9 +101,12 @@ func (b *hotFileBuffer) Write(p []byte) (int, error) {
 
 // OpenFile returns the shard's hot key file for a follower, or an empty one if the follower already has it. It fails
 // unless this node leads the shard.
-func (sh *Shard) OpenFile(q *control.HotQuery) (control.Snapshot, error) {
+func (sh *Shard) OpenFile(ctx context.Context, q *control.HotQuery, shards int) (control.Snapshot, error) {
 	if !sh.Group.CanRead() {
 		return nil, raftfsm.ErrNotLeader
+	}
+	if q.Ages {
+		return sh.openAges(ctx, shards)
 	}
 	file, err := readHotFile(sh.path)
 	if err != nil {

@@ -4,7 +4,8 @@
 // used entries, and loads them in the background after a start. Correctness does not depend on the file: it is ignored
 // if it is missing, corrupt or from another shard.
 //
-//	dir/hot-<n>  for shard n: hotMagic, a keyspace.HotList, and the CRC-32C of both (4 bytes, little-endian)
+//	dir/hot-<n>       for shard n: hotMagic, a keyspace.HotList, and the CRC-32C of both (4 bytes, little-endian)
+//	dir/hot-<n>-ages  likewise with agesMagic and the order in which all keys were used, if a policy evicts by it (ages.go)
 package warmup
 
 import (
@@ -23,6 +24,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
@@ -51,7 +53,7 @@ type Node interface {
 	// LoadWhile loads a shard's cold data while more returns true.
 	LoadWhile(ctx context.Context, shard uint32, more func() bool)
 	// FetchHotFile calls control.Client.Hot on another node.
-	FetchHotFile(ctx context.Context, from metadata.NodeID, shard uint32, known string, to io.Writer) error
+	FetchHotFile(ctx context.Context, from metadata.NodeID, shard uint32, q control.HotQuery, to io.Writer) error
 }
 
 // Shard tracks the loading of a shard's hot keys, from its own list or from the leader's.
@@ -65,6 +67,7 @@ type Shard struct {
 	loading          atomic.Bool    // the warm-up has not finished, so the front does not reflect which keys are hot
 	lastSaved        hotListVersion // used only by saveOwnHotList
 	leaderList       leaderHotList  // used only by saveJob, and at shutdown
+	ages             agesState
 	total, loaded    atomic.Int64
 }
 
@@ -78,11 +81,13 @@ func New(node Node, shard *local.Shard, dir string, log *slog.Logger) *Shard {
 // IsFile reports whether the named entry of a data directory is a hot key list.
 func IsFile(name string) bool {
 	shard, ok := strings.CutPrefix(name, hotPrefix)
-	return ok && strings.Trim(shard, "0123456789") == ""
+	return ok && strings.Trim(strings.TrimSuffix(shard, agesSuffix), "0123456789") == ""
 }
 
-// RemoveFile deletes the list of a closed shard.
-func (sh *Shard) RemoveFile() error { return os.RemoveAll(sh.path) }
+// RemoveFile deletes the list and the ages of a closed shard.
+func (sh *Shard) RemoveFile() error {
+	return errors.Join(os.RemoveAll(sh.path), os.RemoveAll(sh.path+agesSuffix))
+}
 
 // Progress reports whether the warm-up is unfinished, and how many of the listed entries have been processed.
 func (sh *Shard) Progress() (running bool, loaded, total int64) {
@@ -91,7 +96,11 @@ func (sh *Shard) Progress() (running bool, loaded, total int64) {
 
 // Poll starts the warm-up once the shard has replayed its log. It does nothing on a nil Shard.
 func (sh *Shard) Poll() {
-	if sh != nil && sh.loading.Load() && !sh.Engine.Behind() && !sh.Search.Recovering() {
+	if sh == nil || sh.Engine.Behind() {
+		return
+	}
+	sh.pollAges()
+	if sh.loading.Load() && !sh.Search.Recovering() {
 		sh.Engine.Keys().PauseSlotFills(false)
 		sh.Start(&sh.loadJob, sh.warmUp)
 	}
@@ -112,15 +121,20 @@ func (sh *Shard) StartSave(shards int) {
 		if sh.Group.CanRead() || !sh.loadLeaderHotList(ctx, more) {
 			sh.saveOwnHotList(shards, more)
 		}
+		sh.saveAges(shards, more)
 	})
 }
 
 // SaveAtStop saves the list after all jobs have ended, unless the deadline passes. A follower keeps the leader's list.
 func (sh *Shard) SaveAtStop(shards int, deadline time.Time) {
-	if sh.loading.Load() || sh.Engine.Behind() || sh.leaderList.loadedID != "" && !sh.Group.CanRead() {
+	if sh.loading.Load() || sh.Engine.Behind() {
 		return
 	}
-	sh.saveOwnHotList(shards, func() bool { return time.Now().Before(deadline) })
+	more := func() bool { return time.Now().Before(deadline) }
+	if sh.leaderList.loadedID == "" || sh.Group.CanRead() {
+		sh.saveOwnHotList(shards, more)
+	}
+	sh.saveAges(shards, more)
 }
 
 // hotListVersion identifies the state from which a hot key list was made: the time of the last key access and the
@@ -131,10 +145,14 @@ type hotListVersion struct {
 	index  uint64
 }
 
+func (sh *Shard) currentVersion() hotListVersion {
+	return hotListVersion{true, sh.Engine.Keys().LastUse(), sh.Engine.AppliedIndex()}
+}
+
 // saveOwnHotList saves a list of the hot keys in the shard's front, unless nothing has changed. It gives up if more
 // returns false.
 func (sh *Shard) saveOwnHotList(shards int, more func() bool) {
-	now := hotListVersion{true, sh.Engine.Keys().LastUse(), sh.Engine.AppliedIndex()}
+	now := sh.currentVersion()
 	if now == sh.lastSaved {
 		return
 	}
@@ -142,8 +160,7 @@ func (sh *Shard) saveOwnHotList(shards int, more func() bool) {
 	if list == nil {
 		return
 	}
-	b := append([]byte(hotMagic), list...)
-	if sh.writeHotFile(binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))) {
+	if sh.writeHotFile(sealFile(hotMagic, list)) {
 		sh.lastSaved, sh.leaderList = now, leaderHotList{}
 	}
 }
@@ -174,16 +191,23 @@ func readHotFile(path string) (file []byte, err error) {
 	return os.ReadFile(path)
 }
 
-// parseHotFile verifies the content of a hot key file and returns its list. It returns nil for a nil file.
-func parseHotFile(file []byte) (keyspace.HotList, error) {
+// sealFile returns a file with the given content, between magic and the checksum.
+func sealFile(magic string, content []byte) []byte {
+	b := append(make([]byte, 0, len(magic)+len(content)+hotChecksumLen), magic...)
+	b = append(b, content...)
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+}
+
+// unsealFile verifies a result of sealFile and returns its content. It returns nil for a nil file.
+func unsealFile(magic string, file []byte) ([]byte, error) {
 	if file == nil {
 		return nil, nil
 	}
 	end := len(file) - hotChecksumLen
-	if end < len(hotMagic) || !bytes.HasPrefix(file, []byte(hotMagic)) || crc32.Checksum(file[:end], castagnoli) != binary.LittleEndian.Uint32(file[end:]) {
+	if end < len(magic) || !bytes.HasPrefix(file, []byte(magic)) || crc32.Checksum(file[:end], castagnoli) != binary.LittleEndian.Uint32(file[end:]) {
 		return nil, errBadHotList
 	}
-	return file[len(hotMagic):end], nil
+	return file[len(magic):end], nil
 }
 
 // warmUp loads the keys that were hot before the restart, and then all other data if it fits in memory.
@@ -193,7 +217,7 @@ func (sh *Shard) warmUp(ctx context.Context) {
 	var list keyspace.HotList
 	file, err := readHotFile(sh.path)
 	if err == nil {
-		list, err = parseHotFile(file)
+		list, err = unsealFile(hotMagic, file)
 	}
 	keys, pace := sh.Engine.Keys(), sh.node.NewTask(work.HotKeys).Step // clients are waiting for these keys
 	more := func() bool {

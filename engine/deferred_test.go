@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
@@ -574,5 +575,34 @@ func BenchmarkColdOverwrites(b *testing.B) {
 			after := cache.LookupCounts()
 			b.ReportMetric(float64(after.Direct+after.InPebble-before.Direct-before.InPebble)/float64(b.N), "lookups/op")
 		})
+	}
+}
+
+// A database defers lookups while it would stay well below its limit even if none of them found a key.
+func TestLookupsAreDeferredFarBelowASizeLimit(t *testing.T) {
+	const stored, step = 1000, 10
+	e, _ := openWithColdKeys(t, vfs.NewMem(), stored)
+	keys := e.Keys()
+	if err := keys.MeasureDatabase(0, front.Counted, func() bool { return true }); err != nil {
+		t.Fatal(err)
+	}
+	before := keys.DatabaseSize(0).Bytes
+	limit := before + 400_000
+	keys.SetSizeLimit(0, limit)
+	keys.WatchSizes([]int{0})
+	keys.SetLookupPolicy(keyspace.DeferAlways)
+	value, deferred := strings.Repeat("v", 1000), int64(0)
+	for i := 0; i < stored; i += step {
+		e.overwrite(i, i+step, value)
+		if i == 0 && (keys.DeferredLookups() != step || keys.NeedsResolving()) {
+			t.Fatalf("far below the limit, %d of %d lookups are deferred", keys.DeferredLookups(), step)
+		}
+		deferred = max(deferred, keys.DeferredLookups())
+	}
+	if hidden := deferred * int64(len(value)); hidden > (limit-before)/2 || !keys.NeedsResolving() {
+		t.Errorf("deferred lookups hide %d bytes, with room for %d; resolving is due: %t", hidden, limit-before, keys.NeedsResolving())
+	}
+	if err := keys.ResolveSize(0); err != nil || keys.DeferredLookups() != 0 || keys.WatchedBytes(0) < stored*int64(len(value)) {
+		t.Errorf("resolving returns %v, and leaves %d lookups and a size of %d", err, keys.DeferredLookups(), keys.WatchedBytes(0))
 	}
 }

@@ -28,9 +28,19 @@ type DatabaseSize struct {
 type watchedSizes struct {
 	databases []int // guarded by Keyspace.mu
 	bytes     [Databases]atomic.Int64
+	limits    [Databases]atomic.Int64 // see SetSizeLimit
+	isNear    [Databases]bool         // the size must be exact; guarded by Keyspace.mu
 
 	cleanSlots [Databases]atomic.Pointer[SlotTable] // a table under which hasHiddenDataLocked has returned false
 }
+
+// A deferred lookup assumes that the old value was as large as the new one. If the key was new instead, the size is too low by that much.
+const (
+	// exactSizeDivisor gives the part of a limit, at its top, within which no lookup is deferred.
+	exactSizeDivisor = 8
+	// assumedMargin is how often the assumed bytes must fit below that part. Other shards may use the same room.
+	assumedMargin = 4
+)
 
 // DatabaseSize returns the size of a database, excluding the backlog.
 func (ks *Keyspace) DatabaseSize(db int) DatabaseSize {
@@ -87,14 +97,25 @@ func (ks *Keyspace) databaseBytesLocked(db int) (int64, front.Accuracy) {
 	return keys + notes, min(keysAccuracy, notesAccuracy)
 }
 
-// WatchSizes sets the databases for which WatchedBytes is kept current, and whose writes defer no lookups. The keyspace retains the slice.
+// WatchSizes sets the databases for which WatchedBytes is kept current. The keyspace retains the slice.
 func (ks *Keyspace) WatchSizes(databases []int) {
 	ks.mu.Lock()
-	ks.watched.databases = databases
-	ks.publishAndUnlock()
-	if len(databases) > 0 {
-		_ = ks.ResolveLookups(ks.yield) // the store reports damage, and the background job tries again
+	defer ks.publishAndUnlock()
+	ks.watched.databases, ks.watched.isNear = databases, [Databases]bool{}
+}
+
+// SetSizeLimit sets the limit of a watched database. Its writes defer lookups only while its size is well below that. It needs no lock.
+func (ks *Keyspace) SetSizeLimit(db int, bytes int64) { ks.watched.limits[db].Store(bytes) }
+
+// ResolveSize makes the size of a database exact, if lookups of its keys are deferred. It must be called without the lock.
+func (ks *Keyspace) ResolveSize(db int) error {
+	if ks.deferred.count.Load() == 0 {
+		return nil
 	}
+	ks.mu.RLock()
+	t := ks.deferred.sealLocked(ks.mu.dbs[db])
+	ks.mu.RUnlock()
+	return ks.resolve(t, ks.yield)
 }
 
 // WatchedBytes returns the size of a database that was passed to WatchSizes, or 0 until it is counted. It needs no lock.
@@ -107,5 +128,7 @@ func (ks *Keyspace) publishSizesLocked() {
 			bytes = 0
 		}
 		ks.watched.bytes[db].Store(bytes)
+		limit, assumed := ks.watched.limits[db].Load(), ks.deferred.assumedBytesLocked(ks.mu.dbs[db])
+		ks.watched.isNear[db] = accuracy != front.Counted || bytes+assumedMargin*assumed >= limit-limit/exactSizeDivisor
 	}
 }

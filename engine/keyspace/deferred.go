@@ -67,6 +67,7 @@ type lookupBatch struct {
 	// Guarded by Keyspace.mu.
 	next        int         // the lookups before this index are resolved
 	existed     []bool      // for each of those, whether the store had the key
+	assumed     int64       // bytes of the old records, as the unresolved lookups assume them
 	timed       int64       // unresolved lookups whose new value had a TTL
 	checkpoint  *Checkpoint // the running one that has the keys, or nil
 	isDiscarded bool        // the state has been replaced
@@ -190,7 +191,7 @@ func (ks *Keyspace) needsOldRecordLocked(subscribers *subscriberSet, db int, slo
 	case ks.mu.dbs[notesDB(db)].SlotLen(slot) > 0:
 	case ks.SlotsOf(db).State(slot) != Owned, len(ks.mu.drops.all) > 0: // the store may have obsolete records
 	case len(ks.mu.exports) > 0: // the slots would stay frozen while their next step resolves lookups
-	case slices.Contains(ks.watched.databases, db): // it has a limit
+	case ks.watched.isNear[db]: // to its limit
 	default:
 		return false
 	}
@@ -232,6 +233,7 @@ func (tx *Tx) deferLookup(db int, key []byte, e *Entry) bool {
 	if n := len(b.lookups); n == cap(b.lookups) { // append grows a long slice in smaller steps, which leaves more garbage
 		b.lookups = slices.Grow(b.lookups, n)
 	}
+	b.assumed += assumed
 	b.lookups, b.lastAt = append(b.lookups, lookup), ks.usage.clock.Load()
 	ks.deferred.count.Add(1)
 	return true
@@ -289,4 +291,14 @@ func (d *deferredLookups) estimateLocked(sp *front.Space) (keys, timed int64) {
 		}
 	}
 	return keys, timed
+}
+
+// assumedBytesLocked returns the bytes by which the size of a namespace would grow if none of its lookups found a record.
+func (d *deferredLookups) assumedBytesLocked(sp *front.Space) (bytes int64) {
+	for _, b := range d.batches {
+		if b.space == sp {
+			bytes += b.assumed
+		}
+	}
+	return bytes
 }

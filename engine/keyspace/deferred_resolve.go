@@ -59,6 +59,9 @@ func (ks *Keyspace) NeedsResolving() bool {
 		if now-b.lastAt >= lookupIdleSeconds || now-b.firstAt >= lookupMaxSeconds || LookupPolicy(d.policy.Load()) == DeferNever {
 			return true
 		}
+		if slices.ContainsFunc(ks.watched.databases, func(db int) bool { return ks.watched.isNear[db] && ks.mu.dbs[db] == b.space }) {
+			return true
+		}
 		unclaimed += len(b.lookups) - b.next
 	}
 	return int64(unclaimed) >= ks.deferredLimit()*7/8
@@ -306,6 +309,7 @@ func (ks *Keyspace) finishStepLocked(s *lookupStep, readErr error) error {
 		if assumed&timedBit != 0 {
 			b.timed--
 		}
+		b.assumed -= int64(assumed &^ timedBit)
 		c.bytes += old.bytes - int64(assumed&^timedBit)
 		existed := old.bytes > 0
 		b.existed = append(b.existed, existed)

@@ -144,6 +144,10 @@ func (sh *Shard) updateDatabaseLimits(p *Policy, uses *databaseUses) {
 		if d.evicts && limit > 0 {
 			surplus = l.feedSurplus[db].Load()
 		}
+		keys.SetSizeLimit(db, limit)
+		if float64(size.Bytes) > evictionStart*float64(limit) && limit > 0 {
+			_ = keys.ResolveSize(db) // before any write is refused; the store reports damage
+		}
 		l.limits[db].Store(limit + surplus)
 		bytes := keys.WatchedBytes(db) - surplus
 		switch excess := float64(bytes) > evictionStart*float64(limit) && limit > 0; {
@@ -184,6 +188,9 @@ func (sh *Shard) evictToLimits(ctx context.Context, p *Policy, databases []int) 
 	for more := true; more && ctx.Err() == nil && sh.canEvictForLimits() && sh.AdmitsBackgroundWrites(); {
 		more = false
 		for _, db := range databases {
+			if keys.ResolveSize(db) != nil { // the store reports damage
+				continue
+			}
 			surplus := sh.measureFeedSurplus(db)
 			d, size := p.inShard(db, keys.Claimed()), keys.DatabaseSize(db) // the size and the slots are of the same log index
 			surplus = max(surplus, sh.measureFeedSurplus(db))               // the feeds may have grown or shrunk meanwhile

@@ -596,3 +596,19 @@ func TestWaitingForAJobMarksNoQueue(t *testing.T) {
 		}
 	}
 }
+
+func TestDatabaseStatsShowWhetherACacheIsLargeEnough(t *testing.T) {
+	t.Parallel()
+	c := start(t, "appendfsync everysec").dial()
+	c.Must("DB.CONFIG 0 MAXBYTES 1mb POLICY allkeys-lru", "+OK\r\n")
+	const keys = 1500
+	fill(c, "page", 0, keys)
+	servertest.Eventually(t, "the cache is within its limit", func() bool { return databaseStat(c, 0, "bytes") <= 1<<20 })
+	if bytes := databaseStat(c, 0, "evicted_bytes"); bytes < keys*fillValue-1<<20 {
+		t.Errorf("evicted_bytes is %d", bytes)
+	}
+	countPresent(c, "page", 0, keys)
+	if info := c.Do("INFO", "dbstats"); !strings.Contains(info, "hit_rate=0.6") || !strings.Contains(info, "hit_rate_at_double=1.000") {
+		t.Errorf("INFO dbstats returns %q, want a hit rate of two thirds, and of 1 at twice the limit", info)
+	}
+}

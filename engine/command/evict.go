@@ -66,7 +66,8 @@ func evict(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		if !tx.Owns(key) || tx.Feeds().IsStream(tx.DB(), key) {
 			continue
 		}
-		if e, found := tx.PeekHead(tx.DB(), key); !found || timed && e.Expire == 0 {
+		e, found := tx.PeekHead(tx.DB(), key)
+		if !found || timed && e.Expire == 0 {
 			if !found {
 				tx.EvictNote(tx.DB(), key)
 			}
@@ -75,7 +76,7 @@ func evict(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		if tx.IsKept(tx.DB(), key) || tx.Level() >= levelProtectedLocks && tx.IsLock(tx.DB(), key) {
 			continue
 		}
-		tx.Delete(tx.DB(), key)
+		tx.Evict(tx.DB(), key, e.Expire)
 		tx.Tell(tx.DB(), key, eventEvicted)
 		n++
 	}

@@ -64,7 +64,8 @@ const (
 	// A plan that takes rate limiters is renewed sooner, since other keys may have been added.
 	limiterPlanSeconds = 1
 
-	keepScore = 0 // the score of keys that must not be chosen
+	rankShift = 32 // under LRU and LFU, a score has the rank above the stamp
+	keepScore = 0  // the score of keys that must not be chosen
 )
 
 // scoredRecord is a stored key with its eviction score.
@@ -378,18 +379,18 @@ func (h *Hand) scoreLocked(l *front.Loc, expire int64) uint64 {
 	case SoonestDue:
 		return math.MaxUint64 - uint64(expire)
 	}
-	return uint64(h.rankLocked(l))<<32 | (math.MaxUint32 - min(h.lastStamp, math.MaxUint32-1))
+	return uint64(h.victims.ks.rankLocked(l, h.victims.rule.Prefer))<<rankShift | (math.MaxUint32 - min(h.lastStamp, math.MaxUint32-1))
 }
 
 // rankLocked rates a key by its recency or frequency. Higher ranks are evicted first.
-func (h *Hand) rankLocked(l *front.Loc) uint32 {
+func (ks *Keyspace) rankLocked(l *front.Loc, prefer Preference) uint32 {
 	const aboveIdleTimes = 1 << 24
-	u, f := &h.victims.ks.usage, h.victims.ks.front
-	use, known := h.victims.ks.residentUse(l)
+	u, f := &ks.usage, ks.front
+	use, known := ks.residentUse(l)
 	if !known {
 		use, known = f.PastUse(l)
 	}
-	now, byFrequency := u.clock.Load(), h.victims.rule.Prefer == LeastFrequent
+	now, byFrequency := u.clock.Load(), prefer == LeastFrequent
 	switch {
 	case known && byFrequency:
 		return (math.MaxUint8-uint32(u.lfuParams().Frequency(use, now)))*aboveIdleTimes | front.Idle(use, now)

@@ -240,6 +240,7 @@ func (tx *Tx) TellMisses(on bool) {
 // notifyMiss emits or collects a Missed event, if TellMisses is on. Callers report consecutive lookups of a key only
 // once.
 func (tx *Tx) notifyMiss(db int, key []byte) {
+	tx.predictMiss(db, key)
 	switch t := &tx.notify; {
 	case !t.reportMisses:
 	case t.collectMisses:

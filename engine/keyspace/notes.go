@@ -390,6 +390,7 @@ func (tx *Tx) cached(db int, key []byte, join bool) (c Cached, ok bool) {
 	tx.lookups.count(l.Hash, !it.Tombstone && !expired)
 	switch {
 	case it.Tombstone:
+		tx.predictMiss(db, key)
 		return tx.cachedFromNote(tx.Note(db, key)), true
 	case !expired:
 		if !tx.noTouch {

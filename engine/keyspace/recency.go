@@ -23,6 +23,8 @@ type usageTracker struct {
 
 	counts usageCounts // of a follower
 	shared usageCounts // of the leader
+
+	outlooks [Databases]atomic.Pointer[outlook]
 }
 
 // SetRecencyClock advances the local clock for access tracking. It counts seconds since an arbitrary whole minute. The
@@ -76,6 +78,7 @@ func (tx *Tx) touch(l *front.Loc) {
 	before := tx.ks.front.Recency(l)
 	after := tx.nextUse(l, before)
 	if before != after && tx.mode != Writing {
+		tx.ks.predictHitLocked(tx.db, l)
 		tx.ks.usage.shareUse(tx.db, l, before, after)
 	}
 	tx.ks.front.Touch(l, after)
@@ -187,6 +190,7 @@ var activeSecondsLFU = front.LFU{LogFactor: 1, DecayMinutes: 1}
 // history.
 func (tx *Tx) useAfterWrite(l *front.Loc, live bool) uint32 {
 	if !live {
+		tx.forgetGhost(tx.db, l)
 		tx.countedHash = l.Hash // counting starts with the next command
 		return tx.freshUse()
 	}

@@ -37,6 +37,7 @@ func (tx *Tx) touchIfResident(db int, key []byte) (position store.Position, cold
 	defer ks.mu.RUnlock()
 	switch l := ks.front.Find(ks.mu.dbs[db], Slot(key), ks.hash(key), key); {
 	case !l.Known():
+		ks.predictHitLocked(db, &l)
 		if counts := &ks.usage.counts; counts.enabled.Load() {
 			counts.add(db, &l)
 		}

@@ -63,6 +63,9 @@ func (sh *Shard) CountRequests(n int64) { sh.eviction.CountRequests(n) }
 // FeedNeighbors lists the shards of each other node on which the shard's feeds must stay within the node's quota.
 func (sh *Shard) FeedNeighbors() [][]uint32 { return sh.eviction.FeedNeighbors() }
 
+// Outlook calls eviction.Evictor.Outlook.
+func (n *Node) Outlook(db int) (keyspace.Outlook, bool) { return n.evictor.Outlook(db) }
+
 // evictionHost implements eviction.Node and eviction.SettingsNode, which document its methods.
 type evictionHost struct{ *Node }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/server/config"
@@ -138,6 +139,22 @@ func infoDatabaseStats(f *infoSnapshot, b *infoText) {
 		if c.NoBackup {
 			line += ",backup=0"
 		}
+		if o, ok := n.Outlook(db); ok {
+			line += describeOutlook(&o, lookups)
+		}
 		b.text(fmt.Sprint("dbstat_", db), line)
 	}
+}
+
+// describeOutlook returns the parts of a line of INFO dbstats that show whether a cache is large enough.
+func describeOutlook(o *keyspace.Outlook, lookups stats.Lookups) string {
+	hits, misses := int64(lookups.Hits), int64(lookups.Misses)
+	text := fmt.Sprintf(",evicted_bytes=%d,evicted_idle_seconds=%d,hits_lost_at_half=%d,hits_gained_at_double=%d",
+		o.EvictedBytes, o.MedianIdleSeconds(), o.HitsLostAtHalf, o.HitsGainedAtDouble)
+	if hits+misses == 0 {
+		return text
+	}
+	rate := func(change int64) float64 { return min(max(float64(hits+change)/float64(hits+misses), 0), 1) }
+	return text + fmt.Sprintf(",hit_rate=%.3f,hit_rate_at_half=%.3f,hit_rate_at_double=%.3f",
+		rate(0), rate(-o.HitsLostAtHalf), rate(o.HitsGainedAtDouble))
 }

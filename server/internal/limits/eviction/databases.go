@@ -99,6 +99,7 @@ func (ev *Evictor) LimitDatabases(ctx context.Context) {
 			sh.replica.LimitsUpdated()
 			ev.Settings.LogNewSettings(sh.Shard, &sh.jobs.logSettings, p.evictsByDefault)
 			sh.surveyEvictableData(p)
+			sh.surveyOutlooks(p)
 		})
 		if done != nil {
 			close(done)

@@ -9,6 +9,7 @@
 //	sizes.go      the node's report for the placement of replicas
 //	slots.go      the load and the size of each slot
 //	feeds.go      the part of those limits that change feeds get
+//	outlook.go    the hit rates to expect at other sizes
 //	ranking.go    which databases and shards lose keys first
 //	victims.go    the choice of keys
 package eviction
@@ -127,6 +128,7 @@ type Shard struct {
 	evictable            evictableData
 	requests             requestRate
 	slots                slotSurvey
+	outlook              outlookSurvey
 
 	freeingWait    governor.FreeingWait // only EvictForMemory uses it
 	freeingStalled atomic.Bool          // its last result

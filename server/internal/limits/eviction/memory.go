@@ -205,6 +205,7 @@ func (ev *Evictor) ExceededTime() (total, current time.Duration) {
 func (ev *Evictor) ResetStats() {
 	ev.Evicted.Store(0)
 	ev.EvictedIn.Reset()
+	ev.Shards.Each(func(sh *Shard) { sh.Engine.Keys().ResetOutlooks() })
 	e := &ev.overLimit
 	e.Lock()
 	defer e.Unlock()

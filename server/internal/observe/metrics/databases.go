@@ -14,6 +14,10 @@ var databaseMetrics = []partMetric{
 	{"hits", "larder_db_hits_total", "Number of lookups that found a key, by database.", prometheus.CounterValue, 1},
 	{"misses", "larder_db_misses_total", "Number of lookups that found no key, by database.", prometheus.CounterValue, 1},
 	{"evicted_keys", "larder_db_evicted_keys_total", "Number of evicted keys, by database.", prometheus.CounterValue, 1},
+	{"evicted_bytes", "larder_db_evicted_bytes_total", "Size of the keys evicted from this node's replicas, by database.", prometheus.CounterValue, 1},
+	{"evicted_idle_seconds", "larder_db_evicted_idle_seconds", "Median idle time of the latest evicted keys, by database.", prometheus.GaugeValue, 1},
+	{"hits_lost_at_half", "larder_db_hits_lost_at_half_total", "Estimated hits that half of the size would have missed, by database.", prometheus.CounterValue, 1},
+	{"hits_gained_at_double", "larder_db_hits_gained_at_double_total", "Estimated misses that twice the size would have hit, by database.", prometheus.CounterValue, 1},
 	{"expired_keys", "larder_db_expired_keys_total", "Number of expired keys, by database.", prometheus.CounterValue, 1},
 }
 

@@ -84,6 +84,22 @@ func TestBlindCommandsReadNoValue(t *testing.T) {
 	}
 }
 
+func TestMemoryUsageReadsNoValue(t *testing.T) {
+	e, reads := openCountingValueReads(t)
+	for _, key := range []string{"string", "timed", "hash"} {
+		e.setColdKeys()
+		before := reads.Load()
+		cold := e.do("MEMORY", "USAGE", key)
+		if n := reads.Load() - before; n != 0 {
+			t.Errorf("%s: %d reads of value files", key, n)
+		}
+		e.do("DUMP", key)
+		if loaded := e.do("MEMORY", "USAGE", key); loaded != cold {
+			t.Errorf("%s takes %q while it is cold, and %q in memory", key, cold, loaded)
+		}
+	}
+}
+
 // TestBlindReadsOnALoop checks that STRLEN of a cold key on an event loop is answered after fetching only the key's metadata, and that
 // the cached metadata is discarded when the key changes.
 func TestBlindReadsOnALoop(t *testing.T) {

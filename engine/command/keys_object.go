@@ -8,11 +8,11 @@ import (
 // objectCommands report how a value is stored and used.
 var objectCommands = []Command{
 	{
-		Name: "MEMORY", Arity: -2,
+		Name: "MEMORY", Arity: -2, blind: always,
 		Group: "server", Since: "4.0.0", Summary: "Reports memory usage.",
 		Sub: []Command{
 			{
-				Name: "USAGE", Arity: -3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: memoryUsage, Traits: InspectsKey,
+				Name: "USAGE", Arity: -3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: memoryUsage, Traits: InspectsKey, blind: always,
 				Group: "server", Since: "4.0.0", Summary: "Returns the memory usage of a key and its value in bytes.",
 				Syntax: "key [SAMPLES count]", Complexity: "O(N)",
 			},

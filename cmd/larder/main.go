@@ -19,6 +19,7 @@ type commands struct {
 	Import     importCmd     `cmd:"" help:"Import data from Redis files or from a running Redis server."`
 	Export     exportFileCmd `cmd:"" help:"Export a server's data to an RDB file that redis-server can load."`
 	Invalidate invalidateCmd `cmd:"" help:"Follow PostgreSQL, and delete the keys of rows that change."`
+	Keys       keysCmd       `cmd:"" help:"Show which prefixes of keys take the space of a database."`
 	Cluster    clusterCmd    `cmd:"" help:"Inspect and change a cluster through a node's admin API."`
 	Backup     backupCmd     `cmd:"" help:"Take and manage backups of a cluster."`
 	Restore    restoreCmd    `cmd:"" help:"Restore a backup as a new cluster, or single databases into a running one."`

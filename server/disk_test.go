@@ -418,3 +418,22 @@ func TestReplicatedCacheStaysFull(t *testing.T) {
 		servertest.Eventually(t, "the files are within maxdisk", func() bool { return bytesOnDisk(c) <= maxdisk })
 	}
 }
+
+// A value of many pieces is one read from the disk.
+func TestMemoryHitRatioCountsCommands(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "appendfsync everysec")
+	c := ts.dial()
+	c.Do("SET", "large", strings.Repeat("v", 2<<20))
+	ts.makeCold()
+	ts.host.Node.Sole().Engine.Keys().PauseSlotFills(true)
+	c.Must("SET small v", "+OK\r\n")
+	c.Must("CONFIG RESETSTAT", "+OK\r\n")
+	c.Do("GET", "large")
+	for range 19 {
+		c.Must("GET small", "$1\r\nv\r\n")
+	}
+	if ratio := infoFields(c.Do("INFO", "everything"))["memory_hit_ratio"]; ratio != "0.9500" {
+		t.Errorf("memory_hit_ratio is %s after one cold read in 20, want 0.9500", ratio)
+	}
+}

@@ -131,7 +131,7 @@ func TestMemoryByPrefix(t *testing.T) {
 	s.do([]string{"SET", "<b>page</b>:1", long}, []string{"SET", "<b>page</b>:2:a", long}, []string{"SET", "account:1", "Ada"}, []string{"SET", "counter", "1"})
 	b := open(t, s, "memory", 1200)
 	b.sees("Runtime, indexes and scripts")
-	b.sees("Key accesses served from memory")
+	b.sees("Reads served from memory")
 	sample := func() { // the tables above may grow at any time, and the button then is elsewhere
 		t.Helper()
 		b.until(`[...document.querySelectorAll("button:enabled")].some(e => e.textContent.startsWith("Take") && (e.click(), true))`)

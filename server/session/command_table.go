@@ -115,6 +115,16 @@ func (t *Table) WriteCalls(stats []stats.CommandStat) (calls uint64) {
 	return calls
 }
 
+// ReadCalls returns the number of calls of commands that read keys and write none.
+func (t *Table) ReadCalls(stats []stats.CommandStat) (calls uint64) {
+	for desc, e := range t.byRow {
+		if desc.Flags&command.ReadOnly != 0 {
+			calls += stats[e.ID].Calls
+		}
+	}
+	return calls
+}
+
 // NewTable builds a table of the engine's commands, the transaction commands and the server commands in families.
 // renames returns the new name of a renamed command, which is "" if it is disabled. thresholds supplies the limits for
 // OBJECT ENCODING.

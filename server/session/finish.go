@@ -190,6 +190,9 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 		return
 	}
 	l.metrics.Commands[e.ID].Record(o.took, c.status == failed && c.tally != stats.TalliedElsewhere)
+	if c.wasCold && e.Descriptor.Flags&command.Write == 0 {
+		l.metrics.ColdReads++
+	}
 	limits, sentBytes := l.logLimits(), int64(replyBytes)
 	if o.forwarded != nil {
 		sentBytes += int64(o.forwarded.relayedBytes)

@@ -99,6 +99,8 @@ func (s *session) lookAhead() {
 			keys := ls.collectCold(e.Descriptor, s.db, args)
 			if keys > ls.shard.Engine.Keys().FetchWindow() { // too many: fetch them when the command runs
 				ls.cold.Drop(0)
+			} else if keys > 0 && e.Descriptor.Flags&command.Write == 0 {
+				s.loop.metrics.ColdReads++ // it will find its keys in memory
 			}
 			left -= max(keys-1, 0)
 		}

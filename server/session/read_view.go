@@ -183,6 +183,7 @@ func (v *viewRead) chargeWaits() {
 	s := v.session
 	s.timing.ChargeWorker(v.position(s.replies.Issued()), v.job.OnDisk())
 	s.timing.NotePaced(v.paced)
+	v.wasCold = v.wasCold || v.job.OnDisk() > 0
 }
 
 // errorText returns the error for a read that has failed.

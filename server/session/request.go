@@ -78,6 +78,7 @@ type call struct {
 	finished  bool
 	witnessed bool // the witness of stream can run it; see forward_receipts.go
 	readOnly  bool // it is a transaction without writes
+	wasCold   bool // it has waited for the disk
 	tally     stats.Tally
 }
 

@@ -22,6 +22,7 @@ func (s *session) loadAndRetry(r *request, sh *node.Shard, load func() error, lo
 		return retry
 	}
 	r.keepArgs()
+	r.wasCold = true
 	var err error
 	s.runOnWorker(func() { err = sh.WhileOpen(load) }, func() {
 		switch err {

@@ -50,9 +50,9 @@ async function diskTier() {
   const values = name => nodes.map(n => Number(n[name] ?? 0)) // nodes of earlier releases lack the fields
   const sum = name => values(name).reduce((all, v) => all + v, 0)
   const percent = share => `${(100 * share).toFixed(1)}\u00a0%`
-  const [accesses, reads, stored, garbage] = ["key_accesses", "cold_reads", "store_checkpointed_bytes", "store_garbage_bytes"].map(sum)
+  const [commands, reads, stored, garbage] = ["read_commands", "cold_reads", "store_checkpointed_bytes", "store_garbage_bytes"].map(sum)
   const rows = [
-    [accesses ? percent(Math.max(1 - reads / accesses, 0)) : "–", "Key accesses served from memory"],
+    [commands ? percent(Math.max(1 - sum("cold_read_commands") / commands, 0)) : "–", "Reads served from memory"],
     [reads ? micros(sum("cold_read_usec") / reads) : "–", "Mean latency of reads from disk"],
     [reads ? micros(Math.max(...values("cold_read_p99_usec"))) : "–", "p99 latency of reads from disk, on the slowest node"],
     [stored ? (sum("store_written_bytes") / stored).toFixed(1) : "–", "Write amplification, without the log"],

@@ -233,6 +233,8 @@ var larderNames = map[string]metric{
 	"larder_scrub_mismatches":        gauge("scrub_mismatches").withHelp("Ranges of keys in which the replicas of the node's shards differed, in the last or current scrub."),
 
 	"key_accesses":               counter("key_accesses_total").withHelp("Number of key accesses: keys read, plus write commands."),
+	"read_commands":              counter("read_commands_total").withHelp("Number of commands that read keys and write none."),
+	"cold_read_commands":         counter("cold_read_commands_total").withHelp("Number of those commands that waited for the disk."),
 	"cold_key_reads":             counter("cold_key_reads_total").withHelp("Number of keys loaded from disk."),
 	"cold_reads":                 counter("cold_reads_total").withHelp("Number of keys and parts of collections loaded from disk."),
 	"cold_reads_blocking":        counter("cold_reads_blocking_total").withHelp("Number of cold reads for which all writes of a shard waited."),

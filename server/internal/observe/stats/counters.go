@@ -20,6 +20,7 @@ import (
 type Counters struct {
 	Commands   []CommandStat // indexed by the IDs of commands
 	LeaseReads uint64        // reads that a lease spared a leadership confirmation
+	ColdReads  uint64        // read commands that have waited for the disk
 	Reads      reads.Counts
 	Fetched    Fetched
 
@@ -85,7 +86,7 @@ func (c *Counters) SampleRates(now time.Time, counts Rated) {
 func (c *Counters) Totals() Totals {
 	t := Totals{
 		Stats: slices.Clone(c.Commands), Lookups: c.lookups, Fetched: c.Fetched, Forwarded: c.forwarded,
-		LeaseReads: c.LeaseReads, Reads: c.Reads, PerSecond: c.rates.perSecond(),
+		LeaseReads: c.LeaseReads, ColdReads: c.ColdReads, Reads: c.Reads, PerSecond: c.rates.perSecond(),
 	}
 	for _, n := range &c.lookups {
 		t.Hits += n.Hits

@@ -89,6 +89,7 @@ type Totals struct {
 	Hits, Misses uint64
 	Lookups      [keyspace.Databases]Lookups // by database
 	LeaseReads   uint64
+	ColdReads    uint64
 	Reads        reads.Counts
 	Fetched      Fetched
 	Calls        uint64
@@ -125,6 +126,7 @@ func (t *Totals) Add(l *Totals) {
 		t.Lookups[db].Hits += n.Hits
 		t.Lookups[db].Misses += n.Misses
 	}
+	t.ColdReads += l.ColdReads
 	t.LeaseReads += l.LeaseReads
 	t.Forwarded += l.Forwarded
 	t.Reads.Add(l.Reads)

@@ -16,6 +16,7 @@ func idleControl(self metadata.NodeID) control.Options {
 		Meta:          func() *control.Meta { return nil },
 		Replicas:      func() map[uint32]control.Replica { return nil },
 		AdmitCaller:   func(context.Context, bool) bool { return true },
+		CheckJoiner:   func(context.Context, metadata.Node) error { return nil },
 		Directives:    func() []metadata.Directive { return nil },
 		Drives:        func() map[uint64]status.Drive { return nil },
 		Silent:        func() ([]metadata.NodeID, bool) { return nil, false },

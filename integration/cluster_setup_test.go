@@ -115,3 +115,22 @@ func TestClusterJoinBeforeTheFinalization(t *testing.T) {
 	c.want(t, "-NOAUTH Authentication required.\r\n", "PING")
 	c.want(t, "+OK\r\n", "AUTH", "password")
 }
+
+func TestClusterJoinTakesTheSizesUnlessItHasItsOwn(t *testing.T) {
+	long.Test(t, "forms a cluster")
+	first, second := newSetupServer(t), newSetupServer(t)
+	first.Start()
+	second.Start()
+	token := first.Dir + ".token"
+	out, err := runSetup(t, first, "password", "cluster", "init", "--token-file", token, "--set", "maxdisk=1gb", "--set", "maxmemory=200mb")
+	if err != nil {
+		t.Fatalf("%v:\n%s", err, out)
+	}
+	if out, err = runSetup(t, second, "password", "cluster", "join", token, "--set", "maxmemory=100mb"); err != nil {
+		t.Fatalf("%v:\n%s", err, out)
+	}
+	c := connect(t, second)
+	c.want(t, "+OK\r\n", "AUTH", "password")
+	c.want(t, "*2\r\n$7\r\nmaxdisk\r\n$10\r\n1073741824\r\n", "CONFIG", "GET", "maxdisk")
+	c.want(t, "*2\r\n$9\r\nmaxmemory\r\n$9\r\n104857600\r\n", "CONFIG", "GET", "maxmemory")
+}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/larder-db/larder/cluster/metadata"
@@ -73,6 +74,7 @@ const (
 	codeUnavailable   = "unavailable"
 	codeInvalid       = "invalid"
 	codeBusy          = "busy"
+	codeNoWayBack     = "no-way-back"
 )
 
 // wireError is the JSON form of an error in the control API.
@@ -105,12 +107,17 @@ func encodeError(err error) (wireError, int) {
 		return f, http.StatusMisdirectedRequest
 	case errors.Is(err, ErrBusy):
 		f.Code = codeBusy
+	case errors.Is(err, ErrJoinerUnreachable):
+		f.Code = codeNoWayBack
 	case errors.Is(err, errInvalid):
 		f.Code = codeInvalid
 		return f, http.StatusBadRequest
 	}
 	return f, http.StatusServiceUnavailable
 }
+
+// ErrJoinerUnreachable means that a member has not admitted a new node, because it cannot reach the address that the node announces.
+var ErrJoinerUnreachable = errors.New("the member cannot reach this node")
 
 // errInvalid is wrapped by all errors about malformed requests.
 var errInvalid = errors.New("malformed request")
@@ -128,6 +135,8 @@ func (f wireError) decode() error {
 		return metadata.RefuseAs(metadata.ErrAlreadyRunning, "%s", f.Message)
 	case codeBusy:
 		return busyError{f.Message}
+	case codeNoWayBack:
+		return fmt.Errorf("%w%s", ErrJoinerUnreachable, strings.TrimPrefix(f.Message, ErrJoinerUnreachable.Error()))
 	case codeNotLeader:
 		return raftfsm.ErrNotLeader
 	case codeIndeterminate:

@@ -100,6 +100,8 @@ type Options struct {
 	Introduce func(context.Context, Presence) Introduction
 	// AdmitCaller reports whether a request is not from a copy of a member. It may ping other nodes only if verify is true.
 	AdmitCaller func(ctx context.Context, verify bool) bool
+	// CheckJoiner returns ErrJoinerUnreachable if a node that is new to the cluster does not answer at its address.
+	CheckJoiner func(context.Context, metadata.Node) error
 	// Directives returns this node's values of the directives that all nodes should share.
 	Directives func() []metadata.Directive
 	// Meta returns the node's Meta, or nil if the node is not a member yet.
@@ -315,6 +317,11 @@ func (s *Server) handleJoin(ctx context.Context, j metadata.Join) (Joined, error
 	}
 	if v := m.View(); v != nil { // this needs no leader
 		if err := v.Metadata.CheckGeneration(j.Node); err != nil {
+			return Joined{}, err
+		}
+	}
+	if j.ClusterID == "" {
+		if err := s.CheckJoiner(ctx, j.Node); err != nil {
 			return Joined{}, err
 		}
 	}

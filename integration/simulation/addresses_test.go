@@ -153,3 +153,24 @@ func TestCopiesThatStartedInIsolationStayApart(t *testing.T) {
 		})
 	}
 }
+
+func TestNodeWithAWrongAddressIsNotAdmitted(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 2, 1)
+		first, second := r.Members[0], r.Members[1]
+		second.extraArgs = []string{"--cluster-announce-bus-port", "1"}
+		first.Start()
+		second.Start()
+		<-second.process.done
+		if err := r.Err(); err == nil || !strings.Contains(err.Error(), "cannot reach this node at "+second.addr(1)) {
+			t.Errorf("the start has ended with %v", err)
+		}
+		if nodes := r.status().Nodes; len(nodes) != 1 {
+			t.Errorf("the cluster has %d nodes, want 1", len(nodes))
+		}
+		r.failures = nil
+		second.Stop()
+		second.extraArgs = nil
+		r.start()
+	})
+}

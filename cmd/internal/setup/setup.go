@@ -186,12 +186,35 @@ func Join(o Options, token Token) (Node, error) {
 	if id.Cluster != clusterID { // a member would remove the cluster's password
 		delete(in.settings, "requirepass") // from an init on this machine; the node takes the cluster's
 	}
+	if err := in.adoptDirectives(shared); err != nil {
+		return Node{}, err
+	}
+	return in.finishJoin(shared)
+}
+
+// sizeDirectives may differ between machines, so a node keeps a value of its own.
+var sizeDirectives = []string{"maxmemory", "maxdisk"}
+
+// adoptDirectives makes a member's directives settings.
+func (in *installation) adoptDirectives(shared []metadata.Directive) error {
+	defaults, _, err := config.Load(config.Options{})
+	if err != nil {
+		return err
+	}
 	for _, d := range shared {
-		if config.Lookup(d.Name) != nil && !isRedacted(d.Name, d.Value) && (!d.Default || d.Value != in.value(d.Name)) {
+		if config.Lookup(d.Name) == nil || isRedacted(d.Name, d.Value) {
+			continue
+		}
+		adopts := !d.Default || d.Value != in.value(d.Name)
+		if slices.Contains(sizeDirectives, d.Name) {
+			_, isSetting := in.settings[d.Name]
+			adopts = !d.Default && !isSetting && in.value(d.Name) == defaults.Load().Text(d.Name)
+		}
+		if adopts {
 			in.settings[d.Name] = d.Value
 		}
 	}
-	return in.finishJoin(shared)
+	return nil
 }
 
 // finishJoin applies the settings, with access to the backups of the cluster that has the given directives.

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/larder-db/larder/cluster/metadata"
@@ -22,6 +23,8 @@ var agreeingDirectives = []struct {
 	{name: "cluster-require-full-coverage", applies: func(v *config.Values) bool { return v.Cluster.Enabled }},
 	{name: "appendfsync"},
 	{name: "overflow"},
+	{name: "maxmemory"},
+	{name: "maxdisk"},
 	{name: "maxmemory-policy"},
 	{name: "notify-keyspace-events"},
 	{name: "election-timeout"},
@@ -45,6 +48,9 @@ func (m *Member) Directives() (list []metadata.Directive) {
 			continue
 		}
 		value := v.Text(d.name)
+		if d.name == "maxmemory" && v.MaxMemory.Percent > 0 { // the bytes depend on the machine
+			value = fmt.Sprintf("%d%%", v.MaxMemory.Percent)
+		}
 		isDefault := value == strings.Trim(config.Lookup(d.name).Default, `"`)
 		list = append(list, metadata.Directive{Name: d.name, Value: redact.Location(value), Default: isDefault, Required: d.required})
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
@@ -23,6 +24,34 @@ const joinRetryDelay = 500 * time.Millisecond
 
 // maxSecretFailures is the number of failed authentications with the cluster secret after which join gives up.
 const maxSecretFailures = 5
+
+// maxUnreachableTime is how long join tries while the members cannot reach this node. A new DNS record may take half of it.
+const maxUnreachableTime = time.Minute
+
+// joinerPingTimeout limits the check that a new node answers at its address.
+const joinerPingTimeout = 5 * time.Second
+
+// checkJoiner implements control.Options.CheckJoiner. A node with a wrong address would stay a member that is down.
+func (m *Member) checkJoiner(ctx context.Context, n metadata.Node) error {
+	v := m.View()
+	isListed := func(other metadata.Node) bool {
+		return other.State != metadata.NodeGone && (other.ID == n.ID || other.Peer == n.Peer)
+	}
+	if v != nil && slices.ContainsFunc(v.Metadata.Nodes, isListed) { // metadata.Join decides about such a node
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, joinerPingTimeout)
+	defer cancel()
+	pong, err := m.Client.Ping(ctx, n.Peer)
+	if err == nil && pong.Node != n.ID {
+		err = errors.New("another node answers there")
+	}
+	if err != nil {
+		return fmt.Errorf("%w at %s (%v): correct --host of larder cluster join or cluster-announce-ip, or open that port",
+			control.ErrJoinerUnreachable, n.Peer, err)
+	}
+	return nil
+}
 
 // localAddress returns the local address that this machine would use to reach to, or "" if there is no route.
 func (m *Member) localAddress(to string) string {
@@ -45,6 +74,7 @@ func (m *Member) join(ctx context.Context, v *config.Values) error {
 	}
 	lastErr, warned := "", time.Time{}
 	var members []string
+	reachableAt := time.Now() // when an attempt last failed for another reason
 	if m.start.facts.Joins {
 		members = joinAddresses(v)
 	} else if err := m.rememberCaller(v); err != nil {
@@ -70,7 +100,11 @@ func (m *Member) join(ctx context.Context, v *config.Values) error {
 		if errors.Is(err, peer.ErrSecret) {
 			secretFailures++ // a member that is shutting down can briefly cause this error too
 		}
-		if errors.Is(err, metadata.ErrRefused) || errors.Is(err, peer.ErrVersion) || errors.Is(err, peer.ErrOtherCluster) || secretFailures == maxSecretFailures {
+		if !errors.Is(err, control.ErrJoinerUnreachable) {
+			reachableAt = time.Now()
+		}
+		isFinal := errors.Is(err, metadata.ErrRefused) || errors.Is(err, peer.ErrVersion) || errors.Is(err, peer.ErrOtherCluster)
+		if isFinal || secretFailures == maxSecretFailures || time.Since(reachableAt) > maxUnreachableTime {
 			return fmt.Errorf("cannot join the cluster of %s: %w", member, err)
 		}
 		if err.Error() != lastErr || time.Since(warned) > background.SlowInterval {

@@ -230,7 +230,7 @@ func (m *Member) ControlOptions() control.Options {
 		Self: metadata.NodeID(m.ID.Node), Incarnation: m.incarnation, Meta: m.metaForPeers, Log: m.LocalLog, Drives: m.MigrationStatus, Silent: m.unresponsiveFollowers,
 		Hear: m.mergeSettings, Meet: m.handleMeet, TakeSettings: m.loadLatestSettings, SyncLog: m.syncLog, UpgradeWindow: m.UpgradeWindow,
 		ClientAddress: m.At.Client, Introduce: m.handleIntroduction, AdmitCaller: m.admitCaller, Directives: m.Directives,
-		Progressed: m.notePeerProgress,
+		Progressed: m.notePeerProgress, CheckJoiner: m.checkJoiner,
 	}
 }
 

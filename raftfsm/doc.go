@@ -35,7 +35,7 @@
 //   - A follower that needs entries which the log no longer has is sent that checkpoint on a separate connection
 //     (snapshot_send.go). The follower stops its Raft instance, replaces its store, empties its log and starts a new
 //     instance (snapshot_install.go, snapshot_instance.go); the Group, its registry and its transport persist. The
-//     leader retains the entries that the follower needs next (log_retain.go). A replica without data may get the
+//     leader retains the entries that the follower needs next (log_retain.go). Usually the follower gets the
 //     store's files instead, and is then reopened by its owner (snapshot_files.go).
 //   - A checkpoint records exactly the index, term and configuration that Raft passed to SnapshotStore.Create. The log
 //     is synced up to that index before the checkpoint is committed.

@@ -22,7 +22,7 @@ import (
 //     succeed, but no read or lease counts it.
 //  4. With each of Raft's heartbeats, the leader's last index and the follower's acknowledged index, from which the
 //     follower detects lost entries (vote_memory.go). They are omitted while the leader has yet to report that its own
-//     disk was rolled back (vote_rollback.go).
+//     disk was rolled back (vote_rollback.go). An announcement accompanies them (group_lag.go).
 //
 // When an acknowledgement counts (acknowledged):
 //
@@ -110,7 +110,7 @@ func (f *follower) prepareHeartbeat(x *exchange) (send bool) {
 	}
 	if !s.leader.owesRollback(q.Term) {
 		lastIndex := max(s.leader.storedIndex(), s.lastEarlyIndex(q.Term))
-		x.request = withProgress(q, leaderProgress{lastIndex, matchIndex})
+		x.request = withAnnouncement(withProgress(q, leaderProgress{lastIndex, matchIndex}), s.leader.announcement())
 	}
 	return true
 }
@@ -153,9 +153,10 @@ func (f *follower) recordResponse(x *exchange, a *raft.AppendEntriesResponse) {
 	if assignsRole {
 		role = s.confirmer.roleInCommit(f.id, q.Term, lastIndexOf(q))
 	}
+	needsPin := f.progress().pinnedIndex != 0 && s.leader.needsPin(lastIndexOf(q))
 	now := s.now()
 	f.updateInTerm(q.Term, func(p *progress) {
-		p.recordAck(q, x.sentAt, reportsSpaceShortage(a))
+		p.recordAck(q, x.sentAt, reportsSpaceShortage(a), needsPin)
 		p.recordPace(q, x.sentAt, now)
 		if assignsRole {
 			if p.role == roleSpare && role != roleSpare {

@@ -55,6 +55,7 @@ type termProgress struct {
 	skippedHeartbeats int
 
 	deliveredFiles *offer // the files that the follower has received, but may not have opened yet (snapshot_files.go)
+	resumedAt      uint64 // the follower's own checkpoint, from which replication has continued instead of a copy
 }
 
 // receivedPromise is a replica's promise not to vote, in terms of the leader's lease clock.
@@ -130,8 +131,8 @@ func (p *progress) skipHeartbeat(ackedSince time.Duration) bool {
 }
 
 // recordAck records that the follower has accepted q, which was sent at the given time. It ends a catch-up once the
-// follower is within maxCaughtUpLag of the commit index.
-func (p *progress) recordAck(q *raft.AppendEntriesRequest, sentAt time.Duration, shortOfSpace bool) {
+// follower is within maxCaughtUpLag of the commit index, unless it still needs its pin.
+func (p *progress) recordAck(q *raft.AppendEntriesRequest, sentAt time.Duration, shortOfSpace, needsPin bool) {
 	index := lastIndexOf(q)
 	p.responses++
 	p.matchIndex = max(p.matchIndex, index)
@@ -141,7 +142,7 @@ func (p *progress) recordAck(q *raft.AppendEntriesRequest, sentAt time.Duration,
 		return
 	}
 	p.pinnedIndex = index
-	if index+maxCaughtUpLag >= q.LeaderCommitIndex {
+	if index+maxCaughtUpLag >= q.LeaderCommitIndex && !needsPin {
 		p.pinnedIndex = 0
 	}
 }

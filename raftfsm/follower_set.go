@@ -47,6 +47,8 @@ type leaderState interface {
 	stepsAside() bool
 	announceable(commit uint64) uint64
 	owesRollback(term uint64) bool
+	announcement() announcement
+	needsPin(matchIndex uint64) bool
 }
 
 // appender is the part of a Transport that sends one request and waits for its response.

@@ -61,6 +61,9 @@ type Group struct {
 	cancel       context.CancelFunc
 	receiveSlot  receiveSlot
 	files        fileCopyState
+	isCopying    atomic.Bool // a snapshot or the files of a store are arriving
+	needs        needTracker
+	lag          lagTimer
 	exports      exportCanceler
 	restartMu    lock.Mutex[restartLock] // held while the running instance is replaced, and by Close
 	tasks        sync.WaitGroup          // goroutines that receive snapshots, transfer leadership, restart Raft or prefetch the log

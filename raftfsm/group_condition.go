@@ -43,6 +43,9 @@ func (g *Group) condition() condition.Set {
 	} else if leader != g.opts.ID && g.health.isUnreachable(leader) {
 		c |= condition.CutOff
 	}
+	isCopying := g.isCopying.Load() || g.files.received.Load()
+	c |= condition.Copying.When(isCopying)
+	c |= condition.Lagging.When(isCopying || g.lag.isLagging()) // 0.14.0 ignores Copying
 	return c | condition.Behind.When(!g.sentry.backlog.isCurrent.Load())
 }
 

@@ -30,6 +30,7 @@ type nodeBudget interface {
 	hasSpareCPUs() bool
 	// retention returns the current limits for Options.KeepBytes and Options.PinBytes.
 	retention() (keepBytes, pinBytes int64)
+	catchUpLimits() CatchUpLimits
 }
 
 // groupOwner is notified of the group's events.
@@ -79,6 +80,13 @@ func (c callbacks) retention() (keepBytes, pinBytes int64) {
 	}
 	keepBytes, pinBytes = c.o.RetainLimits()
 	return min(keepBytes, c.o.KeepBytes), min(pinBytes, c.o.PinBytes)
+}
+
+func (c callbacks) catchUpLimits() CatchUpLimits {
+	if c.o.CatchUpLimits == nil {
+		return CatchUpLimits{}
+	}
+	return c.o.CatchUpLimits()
 }
 
 func (c callbacks) leadershipChanged(leads bool) { c.o.OnLeadership(leads) }

@@ -186,9 +186,11 @@ type Options struct {
 	PinBytes int64
 	// RetainLimits, if set, returns upper limits for KeepBytes and PinBytes, which may change while the group runs.
 	RetainLimits func() (keep, pin int64)
+	// CatchUpLimits, if set, returns how much more log may be retained for a member that needs it (log_retain.go).
+	CatchUpLimits func() CatchUpLimits
 	// DialSnapshot connects to a replica that needs a snapshot. If nil, this node cannot send snapshots.
 	DialSnapshot SnapshotDialer
-	// Files, if set, lets a replica without data receive the files of a store instead of a snapshot.
+	// Files, if set, lets a replica receive the files of a store instead of a snapshot.
 	Files *FileOptions
 	// ReadAhead limits the bytes of entries that log replay has read but not yet applied.
 	ReadAhead int64

@@ -29,6 +29,7 @@ type Stats struct {
 	Copy      CopyStatus
 	Condition condition.Set
 	Stuck     []raft.ServerID // see Group.StuckFollowers
+	Lagging   []raft.ServerID // see Group.LaggingFollowers
 	OneDisk   bool            // this replica leads alone, and no learner keeps up (follower_second.go)
 }
 
@@ -63,6 +64,7 @@ func (g *Group) Stats() Stats {
 		Damage:    g.Damage(),
 		Condition: g.condition(),
 		Stuck:     g.StuckFollowers(),
+		Lagging:   g.LaggingFollowers(),
 		OneDisk:   g.isOnOneDisk(),
 	}
 	if r := g.opts.Repair; r != nil && r.Engine != nil {

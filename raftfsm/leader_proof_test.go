@@ -83,6 +83,8 @@ func (c *testConfirmer) awaitAnswer(to raft.ServerID, q *raft.AppendEntriesReque
 func (c *testConfirmer) storedIndex() uint64               { return 0 }
 func (c *testConfirmer) stepsAside() bool                  { return c.stalled }
 func (c *testConfirmer) announceable(commit uint64) uint64 { return min(commit, c.applied) }
+func (c *testConfirmer) announcement() announcement        { return announcement{} }
+func (c *testConfirmer) needsPin(uint64) bool              { return false }
 func (c *testConfirmer) owesRollback(uint64) bool          { return false }
 
 func (c *testConfirmer) latestConfiguration() raft.Configuration {

@@ -1,8 +1,10 @@
 package raftfsm
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -14,14 +16,23 @@ import (
 // How much log is retained below the last checkpoint:
 //
 //	the replica is the only member       nothing
-//	the group has other members          Options.KeepBytes, so that a briefly absent follower needs no snapshot
-//	a follower is receiving a snapshot   from the snapshot's index, up to Options.PinBytes
-//	a follower is catching up after one  from its last acknowledged index, up to Options.PinBytes
+//	the group has other members          Options.KeepBytes, so that a briefly absent follower needs no copy
+//	a member is down, or lags            from its last acknowledged index, up to CatchUpLimits.MemberBytes
+//	a member is being copied             from the copy's index, up to Options.PinBytes or CatchUpLimits.CopyBytes
+//	a member is catching up after that   from its last acknowledged index, up to the same limit
 //	a backup is in progress              from the exported checkpoint (log_lend.go), up to Options.PinBytes
 //	the log is archived                  from the last archived index (log_archive.go), up to the archive's limit
 //
-// A follower that installs a snapshot thus finds the entries after it, however many checkpoints the leader has taken
-// since.
+// All replicas retain what a member needs (log_needs.go). A member that has been copied thus finds the entries after the
+// copy, however many checkpoints have been taken since, and whichever replica leads. Once a limit has cost a member an
+// entry, the rest is useless to it, and is released.
+
+// CatchUpLimits raises the limits of the retained log for members that need it. It never lowers them.
+type CatchUpLimits struct {
+	MemberBytes int64  // instead of Options.KeepBytes, for a member that is down or lags
+	CopyBytes   int64  // instead of Options.PinBytes, for a member that is being copied or catches up after that
+	Entries     uint64 // limits both, because the log's index is in memory
+}
 
 // checkpointPins tracks the checkpoints that are being sent. The pins of followers that catch up are part of their progress.
 type checkpointPins struct {
@@ -64,16 +75,14 @@ func (p *checkpointPins) unpinCheckpoint(x *openCheckpoint) {
 	p.count.Store(int32(len(p.mu.indexes)))
 }
 
-// lowest returns the lowest pinned index. ok is false if nothing is pinned.
-func (p *checkpointPins) lowest() (index uint64, ok bool) {
+// list returns the pinned indexes. first is that of the log's first entry.
+func (p *checkpointPins) list(first uint64) (indexes []uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, at := range p.mu.indexes {
-		if !ok || at < index {
-			index, ok = at, true
-		}
+		indexes = append(indexes, cmp.Or(at, first))
 	}
-	return index, ok
+	return indexes
 }
 
 // pinLog retains the log from index for a follower that has installed a snapshot, until it has caught up. 0 ends the pin.
@@ -81,30 +90,59 @@ func (f *follower) pinLog(index uint64) {
 	f.update(func(p *progress) { p.pinnedIndex = index })
 }
 
-// lowestPin returns the lowest index that a checkpoint in transfer or a follower has pinned. ok is false if there is none.
-func (g *Group) lowestPin() (index uint64, ok bool) {
-	if g.pins.count.Load() > 0 { // a transfer pins the log for its follower before it releases the checkpoint
-		index, ok = g.pins.lowest()
-	}
-	for _, f := range g.followers.list() {
-		if at := f.progress().pinnedIndex; at != 0 && (!ok || at < index) {
-			index, ok = at, true
-		}
-	}
-	return index, ok
-}
-
 // isLogPinned reports whether any replica is receiving a snapshot or catching up after one.
 func (g *Group) isLogPinned() bool {
-	_, pinned := g.lowestPin()
-	return pinned
+	return g.pins.count.Load() > 0 || slices.ContainsFunc(g.followers.list(), func(f *follower) bool {
+		return f.progress().pinnedIndex != 0
+	})
 }
 
-// firstRetainedIndex returns the first entry to keep when the log is truncated below the checkpoint at index. At most
-// maxKeep bytes are kept for lagging followers that have no pin. It also drops the pins of replicas that are no longer
-// its followers.
-func (g *Group) firstRetainedIndex(index uint64, maxKeep int64) uint64 {
+// retentionFloor returns the first entry below index that is within usualBytes, or within both raised limits.
+func (g *Group) retentionFloor(index uint64, usualBytes, raisedBytes int64, raisedEntries uint64) uint64 {
+	raised := max(g.opts.Log.Behind(index, raisedBytes), index-min(index, raisedEntries))
+	return min(g.opts.Log.Behind(index, usualBytes), raised)
+}
+
+// hasRoomToCatchUp reports whether a follower at index has a quarter of the limits for a copy left.
+func (g *Group) hasRoomToCatchUp(index uint64) bool {
+	durable, _, _, _, _ := g.opts.Engine.Durable()
+	_, pinBytes := g.budget.retention()
+	raised := g.budget.catchUpLimits()
+	floor := g.retentionFloor(durable, pinBytes/4*3, raised.CopyBytes/4*3, raised.Entries/4*3)
+	return floor <= index && g.logContinuesFrom(index)
+}
+
+// firstIndexForMembers returns the first entry that is retained for other members below the checkpoint at index. Only a
+// leader exceeds maxKeep bytes, and only for a copy.
+func (g *Group) firstIndexForMembers(index uint64, maxKeep int64) uint64 {
 	keepBytes, pinBytes := g.budget.retention()
+	keepBytes = min(keepBytes, maxKeep)
+	raised, needs := g.budget.catchUpLimits(), g.logNeeds()
+	keep := min(index, g.opts.Log.Behind(index, keepBytes))
+	if needs.member != 0 {
+		floor := g.retentionFloor(index, keepBytes, min(raised.MemberBytes, maxKeep), raised.Entries)
+		// After a power failure, the member may lack entries that it has acknowledged.
+		keep = min(keep, max(floor, g.opts.Log.Behind(needs.member, keepBytes)))
+	}
+	if needs.copied == 0 || needs.copied >= keep {
+		return keep
+	}
+	_, leads := g.leadingTerm()
+	if !leads {
+		pinBytes, raised.CopyBytes = min(pinBytes, maxKeep), min(raised.CopyBytes, maxKeep)
+	}
+	floor := g.retentionFloor(index, pinBytes, raised.CopyBytes, raised.Entries)
+	if leads && needs.copied < floor {
+		g.opts.Logger.Warn("a follower is catching up too slowly; truncating log entries that it still needs",
+			"shard", g.opts.Group, "from", needs.copied, "cut-below", floor)
+	}
+	return min(keep, max(needs.copied, floor))
+}
+
+// firstRetainedIndex returns the first entry to keep when the log is truncated below the checkpoint at index. For maxKeep,
+// see firstIndexForMembers. It also drops the pins of replicas that are no longer its followers.
+func (g *Group) firstRetainedIndex(index uint64, maxKeep int64) uint64 {
+	_, pinBytes := g.budget.retention()
 	g.followers.dropRemoved()
 	if g.raft().State() != raft.Leader {
 		for _, f := range g.followers.list() {
@@ -113,15 +151,7 @@ func (g *Group) firstRetainedIndex(index uint64, maxKeep int64) uint64 {
 	}
 	keep := index
 	if !g.isOnlyMember() {
-		keep = min(keep, g.opts.Log.Behind(index, min(keepBytes, maxKeep)))
-	}
-	if pinned, ok := g.lowestPin(); ok && pinned < keep {
-		bound := g.opts.Log.Behind(index, pinBytes)
-		if pinned < bound {
-			g.opts.Logger.Warn("a follower is catching up too slowly; truncating log entries that it still needs", "shard", g.opts.Group,
-				"from", pinned, "cut-below", bound)
-		}
-		keep = min(keep, max(pinned, bound))
+		keep = g.firstIndexForMembers(index, maxKeep)
 	}
 	if p, ok := g.activeArchivePin(); ok && p.fromIndex < keep {
 		keep = min(keep, max(p.fromIndex, g.opts.Log.Behind(index, p.maxBytes)))
@@ -188,12 +218,17 @@ func (g *Group) LogSinceCheckpoint() int64 { return max(0, g.opts.Log.Bytes()-g.
 // archive or a backup. It is a limit, not the actual size.
 func (g *Group) LogKept() (bytes int64) {
 	keepBytes, pinBytes := g.budget.retention()
-	if g.isLogPinned() {
-		bytes = max(pinBytes, keepBytes)
-	} else if !g.isOnlyMember() {
-		bytes = keepBytes
-	}
 	durable, _, _, _, _ := g.opts.Engine.Durable()
+	if !g.isOnlyMember() {
+		bytes = keepBytes
+		raised, needs := g.budget.catchUpLimits(), g.logNeeds()
+		if needs.member != 0 && needs.member < durable {
+			bytes = max(bytes, raised.MemberBytes)
+		}
+		if needs.copied != 0 {
+			bytes = max(bytes, pinBytes, raised.CopyBytes)
+		}
+	}
 	if from, ok := g.backupPins.lowest(g.opts.Uptime()); ok && from < durable {
 		bytes = max(bytes, pinBytes)
 	}

@@ -8,12 +8,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Larder adds six meanings to fields of Raft's messages. Raft does not read these fields, or sees them only after the sentry
+// Larder adds seven meanings to fields of Raft's messages. Raft does not read these fields, or sees them only after the sentry
 // has restored them. This file has all code that writes or reads them. The formats are released, and cannot change.
 // Integers are big-endian and have 64 bits. No address starts with a zero byte.
 //
 //	message                    field           value                                  meaning
 //	heartbeat                  Addr            0 'p' lastIndex matchIndex address     vote_memory.go
+//	the same heartbeat         Leader          0 'n' commitIndex member copied        group_lag.go, log_needs.go
 //	its response               Addr            0 'l' nanoseconds                      lease_promise.go
 //	any AppendEntriesResponse  NoRetryBackoff  true, together with Success            leader_space.go
 //	TimeoutNowRequest          Addr            0 't' the sender's term                net_sentry.go
@@ -24,6 +25,7 @@ import (
 
 var (
 	progressPrefix = []byte{0, 'p'}
+	announcePrefix = []byte{0, 'n'}
 	promisePrefix  = []byte{0, 'l'}
 	termPrefix     = []byte{0, 't'}
 	suspectMarker  = []byte{0, 'd'}
@@ -64,6 +66,27 @@ func cutProgress(m *raft.AppendEntriesRequest) (p leaderProgress, ok bool) {
 	}
 	m.Addr = b[16:]
 	return leaderProgress{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, true
+}
+
+// withAnnouncement returns a heartbeat that carries a. Raft ignores the Leader field if the header has an address.
+func withAnnouncement(q *raft.AppendEntriesRequest, a announcement) *raft.AppendEntriesRequest {
+	b := encodeNumber(announcePrefix, a.commitIndex)
+	b = binary.BigEndian.AppendUint64(b, a.needs.member)
+	b = binary.BigEndian.AppendUint64(b, a.needs.copied)
+	m := *q
+	//lint:ignore SA1019 The unused field carries the announcement.
+	m.Leader = b
+	return &m
+}
+
+func announcementOf(m *raft.AppendEntriesRequest) (a announcement, ok bool) {
+	//lint:ignore SA1019 The unused field carries the announcement.
+	b, ok := bytes.CutPrefix(m.Leader, announcePrefix)
+	if !ok || len(b) < 24 {
+		return a, false
+	}
+	needs := logNeeds{binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])}
+	return announcement{binary.BigEndian.Uint64(b), needs}, true
 }
 
 // withPromise returns a heartbeat's response that states a promise of the given duration. Other values are returned unchanged.

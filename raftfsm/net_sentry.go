@@ -64,6 +64,7 @@ type sentryHost interface {
 	hasLostLeader() bool
 	noteLeader(term uint64)
 	noteNewLeader()
+	noteHeartbeat(*raft.AppendEntriesRequest)
 	reviewPreVote(q *raft.RequestPreVoteRequest, granted bool) bool
 	noteVoteRequest(*raft.RequestVoteRequest)
 	checkLeaderMessage(*raft.AppendEntriesRequest) error
@@ -271,6 +272,9 @@ func (g *Group) checkLeaderMessage(m *raft.AppendEntriesRequest) error {
 // observeLeader passes a leader's message to the lossGuard, which strips the progress prefix from its address, and
 // remembers the sender if its term is new.
 func (s *sentry) observeLeader(m *raft.AppendEntriesRequest) {
+	if isHeartbeat(m) {
+		s.host.noteHeartbeat(m)
+	}
 	s.lossGuard.observeLeader(m)
 	s.host.noteLeader(m.Term)
 	if known := s.lastLeader.Load(); known == nil || known.term < m.Term {

@@ -95,6 +95,7 @@ type healthyHost struct{}
 
 func (healthyHost) electionCondition() condition.Set                    { return 0 }
 func (healthyHost) hasLostLeader() bool                                 { return false }
+func (healthyHost) noteHeartbeat(*raft.AppendEntriesRequest)            {}
 func (healthyHost) noteNewLeader()                                      {}
 func (healthyHost) noteLeader(uint64)                                   {}
 func (healthyHost) noteVoteRequest(*raft.RequestVoteRequest)            {}

@@ -193,13 +193,13 @@ func TestSnapshotStoreRejectsStreaming(t *testing.T) {
 	if _, err := opened.Read(make([]byte, 1)); err == nil {
 		t.Fatal("a checkpoint was read as a stream")
 	}
-	if at, ok := store.pins.lowest(); !ok || at != 10 {
-		t.Fatal("the log after an open checkpoint is not kept: ", at, ok)
+	if at := store.pins.list(1); len(at) != 1 || at[0] != 10 {
+		t.Fatal("the log after an open checkpoint is not kept: ", at)
 	}
 	if err := opened.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if at, ok := store.pins.lowest(); ok {
+	if at := store.pins.list(1); len(at) > 0 {
 		t.Fatal("the log is still pinned at ", at)
 	}
 }

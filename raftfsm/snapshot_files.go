@@ -10,29 +10,30 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/raftfsm/condition"
 	"github.com/larder-db/larder/snapshot"
 )
 
-// A replica without data can take the files of the leader's store instead of its records (engine/store/transfer.go). It
-// says so in the reason of its replySend, and recognizes the files by their first byte.
+// A replica that needs a copy takes the files of the leader's store (engine/store/transfer.go), beside its own store. It
+// asks for them in the reason of its replySend, and recognizes them by their first byte.
 //
 //	sender    the files of its newest checkpoint, which may be later than the one that it has offered
 //	receiver  replyReopening; its owner then closes the group, replaces the store's directory, and opens the group again
 //	sender    offers that checkpoint on new connections, until the reply is replyHave
 //
-// The group then starts as after a crash in an install: with a store that is ahead of its log (reconcile).
-//
 // Each attempt pins the log and the newest files, and sends those that the receiver lacks. Once all are sent, the sender
-// retains the log and repeats that offer in later attempts too, since a later checkpoint would be sent as records.
-// If the retained log has exceeded half of Options.PinBytes before that, the follower might lose it while catching up. The
-// attempt then fails, and the next one is shorter.
-// An attempt also ends, and releases the files that compactions have replaced, once it has cost a quarter of the sender's free space.
-// A leader's store stays open during its term, so the term labels the files; a new term starts from the beginning.
+// retains the log and repeats that offer in later attempts too. If the retained log is near its limit before that, the
+// follower might lose it while catching up. The attempt then fails, and the next one is shorter.
+// An attempt also ends, and releases the files that compactions have replaced, once it has cost half of the sender's free space.
 //
-// If the files are damaged or do not fit, the next attempt sends records. That skips garbage, and starts a repair of the
-// sender if a record is unreadable.
+// The files of two replicas differ, so a sender that is deposed completes its attempt. While files arrive, the receiver
+// refuses the offers of later leaders, which then continue from the new store (resumesFromCheckpoint).
+//
+// If the files are damaged, or do not fit on a disk that has no store to delete, the next attempt sends records. That
+// skips garbage, and starts a repair of the sender if a record is unreadable.
 
 // FileOptions lets a group send and receive the files of its store.
 type FileOptions struct {
@@ -43,17 +44,21 @@ type FileOptions struct {
 	MinBytes int64
 	// Room returns how many more bytes an incoming store, or pinned files, may take.
 	Room func() int64
-	// OnReceived is called with a path in the store's directory that holds a complete store. The owner must then close the
-	// group and its engine, and open them again: on the new store, if the old one still has no checkpoint. It must not block.
-	// If it is nil, the replica receives only records.
-	OnReceived func(path string)
+	// OnReceived is called with a path in the store's directory that holds a complete store, whose last entry has the given
+	// index and term. The owner must then close the group and its engine, and open them again: on the new store, if the log
+	// still lacks that entry. It must not block. If it is nil, the replica receives only records.
+	OnReceived func(path string, index, term uint64)
 }
+
+// silentSenderHeartbeats is the number of heartbeat timeouts without data after which a later leader may replace a sender.
+const silentSenderHeartbeats = 10
 
 // reopenPollInterval is how often the sender checks whether the receiver has opened the new store.
 const reopenPollInterval = 50 * time.Millisecond
 
 var (
 	errReopening    = errors.New("the replica is about to open the store that it has received")
+	errSuperseded   = errors.New("a later leader supplies the replica from its log")
 	errShortOfSpace = errors.New("this node is short of disk space, so it releases the files that it has pinned")
 )
 
@@ -62,17 +67,19 @@ type fileCopyState struct {
 	sendRecords    atomic.Bool  // the next attempt sends records
 	keepFilesUntil atomic.Int64 // the uptime until which a shortage of space fails attempts instead
 	receiveRecords atomic.Bool  // the replica asks for records, until it gets some
+	arrivingUntil  atomic.Int64 // the uptime until which the sender of files counts as active
 	received       atomic.Bool  // OnReceived has been called
 	discarded      atomic.Bool  // the store's directory is known to have no received files
 }
 
-func (g *Group) fileLabel(term uint64) string {
-	return fmt.Sprintf("shard %d of cluster %s in term %d", g.opts.Group, g.opts.Files.Cluster, term)
+// fileLabelPrefix begins the label of a transfer. The rest names an opening of the sender's store, which reuses no file number.
+func (g *Group) fileLabelPrefix() string {
+	return fmt.Sprintf("shard %d of cluster %s ", g.opts.Group, g.opts.Files.Cluster)
 }
 
 // pinFiles returns the files to send after a replySend, or nil if records are sent. Records make the follower discard the
 // files that it has, so a shortage of space soon after an attempt with files is an error instead.
-func (g *Group) pinFiles(ctx context.Context, v offerReply, term uint64) (*store.Transfer, error) {
+func (g *Group) pinFiles(ctx context.Context, v offerReply, offered offer) (*store.Transfer, error) {
 	o := g.opts.Files
 	if o == nil || v.reason != store.TransferMagic || g.files.sendRecords.Swap(false) || g.IsDamaged() || o.Store.Metrics().LiveBytes < o.MinBytes {
 		return nil, nil
@@ -83,7 +90,11 @@ func (g *Group) pinFiles(ctx context.Context, v offerReply, term uint64) (*store
 		}
 		return nil, nil
 	}
-	t, err := o.Store.NewTransfer(ctx, g.fileLabel(term))
+	label := g.fileLabelPrefix() + fmt.Sprintf("on %s in opening %x", g.opts.ID, g.opts.Opening)
+	if v.index == offered.index { // the receiver runs 0.14.0, which accepts no other label
+		label = g.fileLabelPrefix() + fmt.Sprintf("in term %d", offered.term)
+	}
+	t, err := o.Store.NewTransfer(ctx, label)
 	if err != nil {
 		g.opts.Logger.Warn("the store's files cannot be pinned; sending its records instead", "shard", g.opts.Group, "error", err)
 	}
@@ -116,7 +127,7 @@ type duplex struct {
 func (g *Group) sendFiles(conn io.Reader, w io.Writer, t *store.Transfer, id raft.ServerID, o offer) (err error) {
 	defer func() { err = errors.Join(err, t.Close()) }()
 	o.index, o.termAtIndex = t.Meta().Index, t.Meta().Term
-	sent, err := t.Send(duplex{conn, spaceGuard{w, g, g.opts.Files.Room() / 4 * 3}})
+	sent, err := t.Send(duplex{conn, spaceGuard{w, g, g.opts.Files.Room() / 2}})
 	g.files.keepFilesUntil.Store(int64(g.opts.Uptime() + g.opts.Timeouts.Stall))
 	if errors.Is(err, store.ErrFilesUnusable) {
 		g.files.sendRecords.Store(true)
@@ -124,8 +135,7 @@ func (g *Group) sendFiles(conn io.Reader, w io.Writer, t *store.Transfer, id raf
 	if err != nil {
 		return err
 	}
-	_, pinBytes := g.budget.retention()
-	if durable, _, _, _, _ := g.opts.Engine.Durable(); g.opts.Log.Behind(durable, pinBytes/2) > o.index || !g.logContinuesFrom(o.index) {
+	if !g.hasRoomToCatchUp(o.index) {
 		return errors.New("the log has grown too much since these files; the next attempt sends those that have changed")
 	}
 	g.followers.get(id).pinLog(o.index)
@@ -199,17 +209,40 @@ func (g *Group) asksForFiles() bool {
 	if g.opts.Files == nil || g.opts.Files.OnReceived == nil || g.files.receiveRecords.Load() {
 		return false
 	}
-	_, _, _, _, hasCheckpoint := g.opts.Engine.Durable()
-	first, err := g.opts.Log.FirstIndex()
-	return !hasCheckpoint && g.opts.Engine.AppliedIndex() == 0 && !g.IsDamaged() && err == nil && first <= 1
+	// A repair works on the open store, and only an install of records ends it.
+	return !g.IsDamaged() && g.damage.entries.cause.Load() == nil
+}
+
+// areFilesArriving reports whether a transfer of files is making progress.
+func (g *Group) areFilesArriving() bool { return int64(g.opts.Uptime()) < g.files.arrivingUntil.Load() }
+
+// arrivingFiles reads a transfer of files. It fails once a later leader has sent entries: that leader would not find the
+// place at which a log that was reset continues its own.
+type arrivingFiles struct {
+	from            io.Reader
+	group           *Group
+	term, lastIndex uint64 // of the sender, and of the log when the transfer began
+}
+
+// Read implements io.Reader.
+func (r arrivingFiles) Read(b []byte) (int, error) {
+	g := r.group
+	n, err := r.from.Read(b)
+	if g.Term() > r.term && g.storedIndex() != r.lastIndex {
+		return 0, errSuperseded
+	}
+	g.files.arrivingUntil.Store(int64(g.opts.Uptime() + silentSenderHeartbeats*g.opts.Timeouts.Heartbeat))
+	return n, err
 }
 
 // receiveFiles receives a store, replies to the sender, and passes the store to the group's owner.
 func (g *Group) receiveFiles(from io.Reader, to io.Writer, o offer) error {
 	f := g.opts.Files
 	g.files.discarded.Store(false)
+	from = arrivingFiles{from, g, o.term, g.storedIndex()}
+	defer g.files.arrivingUntil.Store(0)
 	var meta store.Meta
-	path, err := f.Store.ReceiveFiles(duplex{from, to}, store.ReceiveOptions{Label: g.fileLabel(o.term), Room: f.Room,
+	path, err := f.Store.ReceiveFiles(duplex{from, to}, store.ReceiveOptions{Label: g.fileLabelPrefix(), Room: f.Room,
 		Accept: func(m store.Meta) (keys int64, err error) {
 			if meta = m; m.Index < o.index || m.Term > o.term {
 				return 0, fmt.Errorf("the files are at index %d, term %d, but index %d was offered in term %d", m.Index, m.Term, o.index, o.term)
@@ -218,7 +251,11 @@ func (g *Group) receiveFiles(from io.Reader, to io.Writer, o offer) error {
 			_, configurationErr := decodeConfiguration(m.Configuration)
 			return snapshot.Header{State: m.State}.Keys(), errors.Join(stateErr, configurationErr)
 		}})
-	if errors.Is(err, store.ErrFilesUnusable) {
+	_, _, _, _, hasStore := g.opts.Engine.Durable()
+	switch {
+	case aof.IsNoSpace(err) && hasStore:
+		g.owner.snapshotHasNoSpace(o.index, o.termAtIndex)
+	case errors.Is(err, store.ErrFilesUnusable):
 		g.files.receiveRecords.Store(true)
 	}
 	if err != nil {
@@ -229,7 +266,7 @@ func (g *Group) receiveFiles(from io.Reader, to io.Writer, o offer) error {
 		return errors.Join(fmt.Errorf("the files are of term %d, which this replica has not reached yet", meta.Term), err)
 	}
 	g.files.received.Store(true)
-	defer f.OnReceived(path)
+	defer f.OnReceived(path, meta.Index, meta.Term)
 	v := offerReply{kind: replyReopening, term: o.term, index: meta.Index}
 	return v.write(to)
 }
@@ -245,10 +282,10 @@ func (g *Group) discardFiles() {
 	}
 }
 
-// DiscardUnusedFiles removes the files of an interrupted transfer if the replica has got its data in another way. The
+// DiscardUnusedFiles removes the files of an interrupted transfer if the replica has caught up in another way. The
 // owner calls it periodically.
 func (g *Group) DiscardUnusedFiles() {
-	if _, _, _, _, hasCheckpoint := g.opts.Engine.Durable(); !hasCheckpoint || g.files.discarded.Load() {
+	if g.files.discarded.Load() || g.condition().Has(condition.Leaderless|condition.Behind|condition.Lagging) {
 		return
 	}
 	if release, ok := g.receiveSlot.acquire(0, func() {}); ok {

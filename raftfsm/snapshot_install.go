@@ -123,6 +123,10 @@ func (g *Group) receiveSnapshot(ctx context.Context, conn io.ReadWriteCloser, o 
 		v := failedReply(fmt.Errorf("a snapshot of shard %d was sent to shard %d", o.shard, g.opts.Group))
 		return v.write(conn)
 	}
+	if g.areFilesArriving() {
+		v := failedReply(errInstallInProgress)
+		return v.write(conn)
+	}
 	release, ok := g.receiveSlot.acquire(o.term, func() { _ = conn.Close() })
 	if !ok {
 		v := failedReply(errInstallInProgress)
@@ -138,21 +142,22 @@ func (g *Group) receiveSnapshot(ctx context.Context, conn io.ReadWriteCloser, o 
 	if err := v.write(conn); err != nil || v.kind != replySend {
 		return err
 	}
+	g.isCopying.Store(true)
+	defer g.isCopying.Store(false)
 	g.copyBegun.Store(int64(g.opts.Uptime()))
 	var from io.Reader = &watchedReader{conn, watch}
-	if g.opts.Files != nil {
-		var first [1]byte
-		if _, err := io.ReadFull(from, first[:]); err == io.EOF { // as after the repeated offer of files that were unusable
-			return nil
-		} else if err != nil {
-			return err
-		}
-		if from = io.MultiReader(bytes.NewReader(first[:]), from); v.reason == store.TransferMagic && first[0] == v.reason[0] {
-			return g.receiveFiles(from, conn, o)
-		}
-		g.discardFiles()
-		g.files.receiveRecords.Store(false)
+	var first [1]byte
+	if _, err := io.ReadFull(from, first[:]); err == io.EOF { // the sender has decided against a copy
+		return nil
+	} else if err != nil {
+		return err
 	}
+	from = io.MultiReader(bytes.NewReader(first[:]), from)
+	if v.reason == store.TransferMagic && first[0] == v.reason[0] {
+		return g.receiveFiles(from, conn, o)
+	}
+	g.discardFiles()
+	g.files.receiveRecords.Store(false)
 	staged, err := g.opts.Engine.Stage(from)
 	if aof.IsNoSpace(err) {
 		g.owner.snapshotHasNoSpace(o.index, o.termAtIndex)
@@ -199,7 +204,8 @@ func (g *Group) evaluateOffer(o offer) offerReply {
 	if err := g.checkLeaderEntry(o.term, o.index, o.termAtIndex); err != nil {
 		return failedReply(err)
 	}
-	if durable, _, _, _, ok := g.opts.Engine.Durable(); ok && durable >= o.index {
+	durable, _, _, _, ok := g.opts.Engine.Durable()
+	if ok && durable >= o.index {
 		return offerReply{kind: replyHave, term: o.term, index: durable}
 	}
 	switch termInLog, err := g.TermAt(o.index); {
@@ -208,7 +214,10 @@ func (g *Group) evaluateOffer(o offer) offerReply {
 	case err != nil && !errors.Is(err, raft.ErrLogNotFound):
 		return failedReply(err)
 	}
-	return offerReply{kind: replySend, term: o.term, index: o.index}
+	if g.IsDamaged() { // its checkpoint may be of no use
+		durable = 0
+	}
+	return offerReply{kind: replySend, term: o.term, index: durable}
 }
 
 // installSnapshot aborts open exports and restarts Raft, replacing the store with the staged snapshot while Raft is

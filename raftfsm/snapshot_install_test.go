@@ -474,44 +474,39 @@ func testStalledSnapshotSenderTimesOut(t *testing.T) {
 // TestLogPinsTrackFollowersAndCheckpoints checks that the log is pinned at the lowest index needed by an open
 // checkpoint or a follower, until that follower has caught up.
 func TestLogPinsTrackFollowersAndCheckpoints(t *testing.T) {
-	c := newTestConfirmer(t, voter("self"), voter("b"), voter("c"), voter("d"))
+	c := newTestConfirmer(t, voter("self"), voter("b"), voter("c"))
 	g := &Group{followers: c.followers}
-	p := &g.pins
-	g.followers.get("b").pinLog(10)
+	p, b := &g.pins, g.followers.get("b")
+	b.pinLog(10)
 	g.followers.get("c").pinLog(20)
-	if at, ok := g.lowestPin(); !ok || at != 10 {
-		t.Fatal(at, ok)
-	}
 	c.ackIndex("b", 500, 500+maxCaughtUpLag+1)
-	c.ackIndex("d", 1, 1)
-	if at, _ := g.lowestPin(); at != 20 {
-		t.Fatal(at)
-	}
 	c.ackIndex("c", 900, 900+maxCaughtUpLag)
-	if at, ok := g.lowestPin(); !ok || at != 500 {
-		t.Fatal(at, ok)
+	if atB, atC := b.progress().pinnedIndex, g.followers.get("c").progress().pinnedIndex; atB != 500 || atC != 0 {
+		t.Fatalf("the pins are at %d and %d, want 500 and 0", atB, atC)
+	}
+	large := &raft.AppendEntriesRequest{PrevLogEntry: 500, LeaderCommitIndex: 510, Entries: []*raft.Log{{}}}
+	b.update(func(p *progress) { p.recordAck(large, 0, false, true) })
+	if at := b.progress().pinnedIndex; at != 501 {
+		t.Fatalf("the pin of a follower that lacks a few large entries is at %d, want 501", at)
 	}
 	x := &openCheckpoint{}
 	err := p.pinCheckpoint(x, func() (uint64, error) {
-		if at, ok := g.lowestPin(); !ok || at != 0 {
+		if at := p.list(7); !slices.Equal(at, []uint64{7}) {
 			t.Fatal("the log is not fully pinned while a checkpoint is being opened: ", at)
 		}
 		return 300, nil
 	})
-	if at, _ := g.lowestPin(); err != nil || at != 300 {
+	if at := p.list(7); err != nil || !slices.Equal(at, []uint64{300}) {
 		t.Fatal(at, err)
 	}
 	p.unpinCheckpoint(x)
 	c.configure(voter("self"))
 	g.followers.dropRemoved()
-	if at, ok := g.lowestPin(); ok {
-		t.Fatal(at)
-	}
 	if err := p.pinCheckpoint(x, func() (uint64, error) { return 0, errUnreachable }); err == nil {
 		t.Fatal("pinCheckpoint ignored the error")
 	}
-	if at, ok := g.lowestPin(); ok {
-		t.Fatal(at)
+	if g.isLogPinned() {
+		t.Fatal("the log is still pinned")
 	}
 }
 
@@ -546,13 +541,16 @@ func testLogRetentionFollowsByteLimits(t *testing.T) {
 	if err := leader.group.AddNonvoter("absent", "absent", 0); err != nil {
 		t.Fatal(err)
 	}
-	leader.group.followers.get("absent").pinLog(1)
+	leader.group.followers.get("absent").pinLog(firstLogIndex(leader))
+	if got := leader.group.LogKept(); got != 3000 {
+		t.Fatalf("%d bytes may be retained for a lagging follower, want 3000", got)
+	}
 	for i := range 50 {
 		commit(t, []*node{leader}, fmt.Sprintf("%0100d", i))
 	}
 	before := leader.disk.index
 	eventually(t, "a checkpoint", func() bool { return leader.group.Checkpoint() == nil && leader.disk.index > before })
-	if got := leader.disk.index - firstLogIndex(leader); got < 18 || got > 30 || leader.group.LogKept() != 3000 {
+	if got := leader.disk.index - firstLogIndex(leader); got < 18 || got > 30 {
 		t.Fatalf("%d entries are retained for a lagging follower, want 18 to 30", got)
 	}
 	if err := errors.Join(leader.group.RemoveServer("absent", 0), leader.group.CutLog()); err != nil {

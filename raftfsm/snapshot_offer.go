@@ -14,6 +14,7 @@ import (
 //	sender    snapshot  in the format of package snapshot; only after replySend. Or files: see snapshot_files.go
 //	receiver  reply     the result of the install
 //
+// After replySend, the sender closes the connection if its log continues from the receiver's checkpoint.
 // Either side closes the connection on any error. The snapshot is then either not installed at all, or fully installed,
 // in which case the next offer gets replyHave.
 
@@ -68,9 +69,11 @@ const (
 
 // offerReply is the receiver's reply to an offer or a snapshot.
 type offerReply struct {
-	kind   byte
-	term   uint64 // the receiver's
-	index  uint64 // for replyHave: the receiver matches the leader's log up to this index
+	kind byte
+	term uint64 // the receiver's
+	// index is, for replyHave, the index up to which the receiver matches the leader's log. For replySend it is that of the
+	// receiver's checkpoint, or 0; 0.14.0 repeats the offered index instead.
+	index  uint64
 	reason string
 }
 

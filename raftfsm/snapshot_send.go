@@ -123,8 +123,13 @@ func (g *Group) runSendProtocol(ctx context.Context, id raft.ServerID, to raft.S
 	if v, err = readOfferReply(conn); err != nil || v.kind != replySend {
 		return v, err
 	}
-	files, err := g.pinFiles(ctx, v, o.term)
+	if g.resumesFromCheckpoint(id, o, v.index) {
+		return offerReply{kind: replyHave, term: v.term, index: v.index}, nil
+	}
+	g.needs.endInheritedCopy()
+	files, err := g.pinFiles(ctx, v, o)
 	if files != nil {
+		w.isLeader = func() bool { return true } // no other replica has these files
 		err = g.sendFiles(conn, w, files, id, o)
 	} else if err == nil {
 		err = x.pinned.Write(w)
@@ -139,6 +144,21 @@ func (g *Group) runSendProtocol(ctx context.Context, id raft.ServerID, to raft.S
 	return v, err
 }
 
+// resumesFromCheckpoint reports whether a follower whose checkpoint is at index needs no copy, because the log continues
+// from there. Raft does not know of a copy that an earlier leader has completed. Each checkpoint is tried once, since Raft
+// also asks for a snapshot if an entry is unreadable.
+func (g *Group) resumesFromCheckpoint(id raft.ServerID, o offer, index uint64) (resumes bool) {
+	if index >= o.index || !g.logContinuesFrom(index) {
+		return false
+	}
+	g.followers.get(id).updateInTerm(o.term, func(p *progress) {
+		if resumes = index > max(p.matchIndex, p.resumedAt); resumes {
+			p.resumedAt = index
+		}
+	})
+	return resumes
+}
+
 // handleOfferReply translates the follower's last reply into Raft's response or an error. On success it pins the log
 // for the follower.
 func (g *Group) handleOfferReply(v offerReply, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse, x *openCheckpoint,
@@ -146,9 +166,9 @@ func (g *Group) handleOfferReply(v offerReply, q *raft.InstallSnapshotRequest, a
 	a.Term = max(q.Term, v.term)
 	switch v.kind {
 	case replyHave:
-		// The follower's own checkpoint may be newer, and its log may begin there, so Raft must continue from that
-		// index.
-		if v.index > x.meta.Index && v.index <= g.raft().LastIndex() {
+		// The follower's own checkpoint may be older or newer, and its log may begin there, so Raft must continue
+		// from that index.
+		if v.index != 0 && v.index <= g.raft().LastIndex() {
 			x.meta.Index = v.index
 		}
 		a.Success = a.Term == q.Term

@@ -481,6 +481,7 @@ func (a *Agent) caughtUpReplicas(v *metadata.View, group uint32, r control.Repli
 			}
 			// Applied counts only command entries, and Committed is 0 until a leader has reported it.
 			lags := replica.Committed == 0 || replica.Committed+status.MaxBehind < here.Committed || replica.Applied+status.MaxBehind < here.Applied
+			lags = lags || slices.Contains(here.Lagging, raft.ServerID(id))
 			if (replica.Conditions() | condition.Lagging.When(lags) | condition.Stuck.When(slices.Contains(here.Stuck, raft.ServerID(id)))).Available() {
 				mu.Lock()
 				defer mu.Unlock()

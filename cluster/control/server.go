@@ -79,6 +79,9 @@ func StatusOf(group uint32, r Replica) status.ReplicaStatus {
 	for _, id := range s.Stuck {
 		out.Stuck = append(out.Stuck, metadata.NodeID(id))
 	}
+	for _, id := range s.Lagging {
+		out.Lagging = append(out.Lagging, metadata.NodeID(id))
+	}
 	servers, _ := r.Configuration()
 	if s.LeaderID == "" && len(s.Servers) > 0 { // elections use the logged configuration, and a restart forgets that it is committed
 		servers = s.Servers

@@ -22,6 +22,7 @@ type ReplicaStatus struct {
 	Members   []MemberInfo      `json:"members"`
 	Condition string            `json:"condition,omitempty"` // a condition.Set
 	Stuck     []metadata.NodeID `json:"stuck,omitempty"`     // followers that acknowledge no entries, if the replica leads
+	Lagging   []metadata.NodeID `json:"lagging,omitempty"`   // followers that lack too many entries or bytes, likewise
 	OneDisk   bool              `json:"one_disk,omitempty"`  // see GroupReport.OneDisk
 
 	Damage        string `json:"damage,omitempty"`         // the error by which damage was found, until it is repaired
@@ -33,7 +34,9 @@ type ReplicaStatus struct {
 
 // Conditions returns the condition that the replica has reported.
 func (s *ReplicaStatus) Conditions() condition.Set {
-	return condition.Parse(s.Condition) | condition.Behind.When(s.Behind) | condition.Suspect.When(s.Doubtful) | condition.Repairing.When(s.Damage != "")
+	isCopying := s.Copy != nil && s.Damage == "" // 0.14.0 raises no flag for that
+	return condition.Parse(s.Condition) | condition.Behind.When(s.Behind) | condition.Suspect.When(s.Doubtful) |
+		condition.Repairing.When(s.Damage != "") | condition.Copying.When(isCopying)
 }
 
 // MemberInfo is one member of a group's Raft configuration.

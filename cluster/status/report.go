@@ -124,6 +124,11 @@ func (r *ReplicaReport) condition() condition.Set {
 // Available reports whether the replica can stand in for a lost one.
 func (r *ReplicaReport) Available() bool { return r.condition().Available() }
 
+// IsCatchingUp reports whether a replica that answers is being copied, or lacks recent writes.
+func (r *ReplicaReport) IsCatchingUp() bool {
+	return r.Answers && r.condition().Has(condition.Copying|condition.Lagging)
+}
+
 // WhyUnavailable returns the predicate of a sentence about the replica, or "" if it is Available.
 func (r *ReplicaReport) WhyUnavailable() string { return r.condition().Reason() }
 
@@ -276,7 +281,11 @@ func reportGroup(d *metadata.Cluster, group uint32, replicas map[metadata.NodeID
 				one.Lag = leader.Committed - s.Committed
 			}
 		}
-		c := one.condition() | condition.Stuck.When(leader != nil && slices.Contains(leader.Stuck, id))
+		c := one.condition()
+		if leader != nil {
+			c |= condition.Stuck.When(slices.Contains(leader.Stuck, id))
+			c |= condition.Lagging.When(slices.Contains(leader.Lagging, id))
+		}
 		one.Condition, one.Reason = c.String(), c.Reason()
 		r.Replicas = append(r.Replicas, one)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -212,6 +213,8 @@ func printReport(w io.Writer, r *status.Report) error {
 		settled = "changing"
 	case slices.ContainsFunc(r.Nodes, func(n status.NodeReport) bool { return !n.Answers }):
 		settled = "not complete"
+	case catchingUpReplica(r) != "":
+		settled = "catching up"
 	}
 	p("%s\n", r.Outlook())
 	readers := ""
@@ -451,6 +454,18 @@ func laggingVoter(r *status.Report, skipDown bool) string {
 	return ""
 }
 
+// catchingUpReplica describes the first replica that is being copied or lags, whether it votes or not. It returns "" if there is none.
+func catchingUpReplica(r *status.Report) string {
+	for _, g := range r.Groups {
+		for _, v := range g.Replicas {
+			if v.IsCatchingUp() {
+				return fmt.Sprintf("the replica of %s on node %s %s", status.GroupName(g.Group), shortID(v.Node), v.WhyUnavailable())
+			}
+		}
+	}
+	return ""
+}
+
 // unmetCondition describes the first condition that the cluster does not meet yet, or returns "".
 func (c *clusterWaitCmd) unmetCondition(r *status.Report) string {
 	for _, g := range r.Groups {
@@ -479,7 +494,7 @@ func (c *clusterWaitCmd) unmetCondition(r *status.Report) string {
 	if i := slices.IndexFunc(r.Groups, func(g status.GroupReport) bool { return g.OneDisk }); i >= 0 {
 		return "the writes of " + status.GroupName(r.Groups[i].Group) + " are on one disk, because no other replica keeps up"
 	}
-	return laggingVoter(r, false)
+	return cmp.Or(laggingVoter(r, false), catchingUpReplica(r))
 }
 
 // shownState returns a node's state for the status table. The metadata calls a node up until its replicas are replaced.

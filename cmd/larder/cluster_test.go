@@ -86,7 +86,7 @@ func TestWaitSaysWhatLacks(t *testing.T) {
 	voter := status.ReplicaReport{Node: "bbbbbbbbbb", Role: "voter"}
 	for want, v := range map[string]func(v *status.ReplicaReport){
 		"the voter of shard 1 on node bbbbbbbb does not answer":             func(*status.ReplicaReport) {},
-		"the voter of shard 1 on node bbbbbbbb lacks over 1000 entries":     func(v *status.ReplicaReport) { v.Answers, v.Lag = true, 2000 },
+		"the voter of shard 1 on node bbbbbbbb lacks recent writes":         func(v *status.ReplicaReport) { v.Answers, v.Lag = true, 2000 },
 		"the voter of shard 1 on node bbbbbbbb has not applied its log yet": func(v *status.ReplicaReport) { v.Answers, v.Behind = true, true },
 		"": func(v *status.ReplicaReport) { v.Answers, v.Lag = true, 7 },
 	} {

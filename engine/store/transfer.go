@@ -13,8 +13,8 @@ import (
 	"github.com/larder-db/larder/internal/varint"
 )
 
-// A transfer copies the files of a store to a replica that has no data, without decoding a record. The sender links its
-// last checkpoint into a clone (transfer_send.go). The receiver collects the files in a subdirectory of its empty store,
+// A transfer copies the files of a store to another replica, without decoding a record. The sender links its
+// last checkpoint into a clone (transfer_send.go). The receiver collects the files in a subdirectory of its own store,
 // and assembles a second store there (transfer_receive.go), with which its owner replaces the first.
 //
 //	sender    TransferMagic, length of the listing (4), its CRC-32C (4), listing

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"io"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -30,7 +31,7 @@ const (
 
 // ReceiveOptions has the arguments of ReceiveFiles.
 type ReceiveOptions struct {
-	// Label must equal that of the sender.
+	// Label must begin that of the sender.
 	Label string
 	// Accept is called before any file is received. It returns the checkpoint's number of keys, by which Staged reports
 	// the progress, or an error that ends the transfer.
@@ -84,7 +85,7 @@ func (r *receiver) receive(conn io.ReadWriter) (err error) {
 	if r.listing, err = readListing(conn); err != nil {
 		return err
 	}
-	if r.listing.label != r.Label {
+	if !strings.HasPrefix(r.listing.label, r.Label) {
 		return fmt.Errorf("store: the files belong to %q instead of %q", r.listing.label, r.Label)
 	}
 	if r.keys, err = r.Accept(r.listing.meta); err != nil {

@@ -29,6 +29,7 @@ import (
 
 const (
 	clientPort, peerPort, adminPort = 6379, 16379, 7379
+	metricsPort                     = 9121
 	secret                          = "simulated"
 	clientIP                        = "127.1.0.250" // the address of all clients
 
@@ -185,6 +186,7 @@ func (n *Node) arguments() []string {
 	args := []string{"--dir", n.dataDir(), "--bind", n.ip, "--port", strconv.Itoa(clientPort), "--protected-mode", "no", "--save", "",
 		"--cluster-port", strconv.Itoa(peerPort), "--cluster-secret", secret, "--replicas", strconv.Itoa(n.cluster.replicas()), "--replace-after", "5",
 		"--admin-bind", n.ip, "--admin-port", strconv.Itoa(adminPort), "--admin-token", secret, "--enable-debug-command", "yes",
+		"--metrics-port", strconv.Itoa(metricsPort),
 		"--maxmemory", "64mb", "--io-threads", "2", "--checkpoint-log-bytes", "4mb", "--appendfsync", "always"}
 	if n.joinVia != nil {
 		args = append(args, "--cluster-join", n.joinVia.addr(clientPort))

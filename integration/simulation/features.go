@@ -203,6 +203,7 @@ var features = []feature{
 	{name: "deferred-lookups", percent: 50, workload: newOverwrites},
 	{name: "no-backup", percent: 70, needs: []string{"databases", "archive"}, workload: newOmitted},
 	{name: "unmounted-volume", percent: 80, needs: []string{"single-node", "archive"}, exclusive: true, inject: inSource(unmountVolume)},
+	{name: "slow-follower", percent: 40, replicated: true, exclusive: true, inject: inSource(slowFollower)},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.
@@ -216,6 +217,10 @@ var conflicts = func() [][]string {
 	// An outcome may be unknown before the finalization, and in a new shard without followers.
 	for _, name := range []string{"lone-failover", "cut-link", "nameless-failover"} {
 		sets = append(sets, []string{name, "upgrade"}, []string{name, "databases"})
+	}
+	// The check of a slow follower compares the logs of the only shard's three voters.
+	for _, name := range []string{"shards", "databases", "five-voters", "read-replica", "no-replica"} {
+		sets = append(sets, []string{"slow-follower", name})
 	}
 	// Redelivery needs a database of its own.
 	sets = append(sets, []string{"redelivery", "shards"})

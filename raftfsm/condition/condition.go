@@ -43,6 +43,7 @@ const (
 
 	Backlogged // it has so many entries to apply that commits are passed to Raft in steps
 	Behind     // applying a commit has taken 10 s beside long entries, or the leader was silent; ends when one takes under 1 s
+	Copying    // it is receiving a copy of the shard, because it needs entries that the leader's log no longer has
 	Leaderless // it knows no leader
 	CutOff     // it hears from its leader, but cannot send it requests
 
@@ -62,16 +63,20 @@ const (
 	Recovering     // one of the node's other flags has ended only recently
 
 	// Flags that follow from the cluster's metadata, or that another node adds when it asks for the replica's condition.
-	// The replica's own readiness probe sees only Joining.
+	// The replica's own readiness probe sees only Joining, and Lagging by MaxLagTime.
 	Unresponsive // the node has not answered a request for its status
 	Failed       // as a successor, the node is unfit for a reason that has no flag here, such as not answering
 	Joining      // the replica is still being added to its group
 	Stuck        // according to the leader, it acknowledges no entries
-	Lagging      // it lacks more than MaxLag entries; before a promotion, unapplied ones count too
+	Lagging      // it lacks more than the limits below allow; before a promotion, unapplied ones count too
 )
 
-// MaxLag is how many entries a replica may lack without Lagging.
-const MaxLag = 1000
+// The committed entries that a replica may lack without Lagging.
+const (
+	MaxLag      = 1000
+	MaxLagBytes = 16 << 20
+	MaxLagTime  = 2 * time.Second // for which it may lack any of them
+)
 
 // right is something that a flag can forbid.
 type right uint16
@@ -115,9 +120,10 @@ var rules = [...]rule{
 	{flag: Halted, name: "halted", reason: "applies no entries until it is repaired", forbids: takeOver | serve | keepLeading | available | readAsFollower, yield: 6},
 	{flag: Damaged, name: "damaged", reason: "is damaged", forbids: takeOver | keepLeading | available | readAsFollower, yield: 3, unfit: true},
 	{flag: CutOff, name: "cut-off", reason: "cannot reach its leader", forbids: available},
+	{flag: Copying, name: "copying", reason: "is receiving a copy of the shard", forbids: available},
 	{flag: Stuck, name: "stuck", reason: "acknowledges no entries of its leader", forbids: available},
 	{flag: Behind, name: "behind", reason: "has not applied its log yet", forbids: available},
-	{flag: Lagging, name: "lagging", reason: "lacks over 1000 entries", forbids: available},
+	{flag: Lagging, name: "lagging", reason: "lacks recent writes", forbids: available},
 	{flag: Abstaining, name: "abstaining", reason: "has lost its log, and has not caught up yet", forbids: vote | voteInMajority | campaign | takeOver | available | readAsFollower},
 	{flag: Suspect, name: "suspect", reason: "may have lost entries, and has not caught up yet", forbids: voteInMajority | takeOver | available},
 	{flag: UncheckedClock, name: "unchecked-clock", reason: "has not compared its clock with another node's yet", forbids: campaign | takeOver | available},

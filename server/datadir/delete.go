@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -43,24 +42,48 @@ func renameForDeletion(on vfs.FS, path string, remove func(path string) error) (
 	return aside, fsutil.SyncDir(on.OpenDir, dir)
 }
 
-// ReplaceBySubdirectory replaces a store without data by one that is complete and durable below it, at the given relative
-// path. A crash leaves either store, or none, which equals the first.
+// successorSuffix marks a complete store that is about to replace the one whose name it has between deletedPrefix and this.
+const successorSuffix = ".new"
+
+// ReplaceBySubdirectory replaces a store by one that is complete and durable below it, at the given relative path. After a
+// crash and FinishDeletions, one of the two is in place.
 func (d Dir) ReplaceBySubdirectory(path, subdirectory string) error {
+	dir, name := filepath.Split(path)
+	successor := filepath.Join(dir, deletedPrefix+name+successorSuffix)
+	if err := d.renameDurably(filepath.Join(path, subdirectory), successor); err != nil {
+		return errors.Join(err, d.settleSuccessor(path, successor))
+	}
 	aside, err := renameForDeletion(d.FS, path, d.FS.RemoveAll)
-	if aside == "" {
-		return cmp.Or(err, fs.ErrNotExist)
+	if err = errors.Join(err, d.settleSuccessor(path, successor)); err != nil || aside == "" {
+		return err
 	}
-	if err == nil {
-		err = d.FS.Rename(filepath.Join(aside, subdirectory), path)
-	}
-	if err == nil {
-		err = fsutil.SyncDir(d.FS.OpenDir, filepath.Dir(path))
-	}
-	return errors.Join(err, d.FS.RemoveAll(aside)) // after a failure too: the next copy needs the space
+	return d.FS.RemoveAll(aside)
 }
 
-// FinishDeletions removes the remains of shard directories whose deletion was interrupted. A failure to remove one is
-// only logged, since it merely wastes space.
+// settleSuccessor moves a successor to path if the store there is gone, and otherwise deletes it.
+func (d Dir) settleSuccessor(path, successor string) error {
+	if _, err := d.FS.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return d.renameDurably(successor, path)
+	}
+	aside := strings.TrimSuffix(successor, successorSuffix) // a partly deleted store must not keep the suffix
+	if err := d.FS.RemoveAll(aside); err != nil {
+		return err
+	}
+	if err := d.renameDurably(successor, aside); err != nil {
+		return err
+	}
+	return d.FS.RemoveAll(aside)
+}
+
+func (d Dir) renameDurably(from, to string) error {
+	if err := d.FS.Rename(from, to); err != nil {
+		return err
+	}
+	return fsutil.SyncDir(d.FS.OpenDir, filepath.Dir(to))
+}
+
+// FinishDeletions removes the remains of shard directories whose deletion was interrupted, and completes an interrupted
+// ReplaceBySubdirectory. A failure is only logged: it wastes space, or the replica is copied again.
 func (d Dir) FinishDeletions() error {
 	dirs, err := d.listSubdirs()
 	if err != nil {
@@ -70,7 +93,12 @@ func (d Dir) FinishDeletions() error {
 		if !strings.HasPrefix(name, deletedPrefix+shardPrefix) {
 			continue
 		}
-		if err := d.FS.RemoveAll(filepath.Join(d.Path, name)); err != nil {
+		if store, ok := strings.CutSuffix(name[len(deletedPrefix):], successorSuffix); ok {
+			err = d.settleSuccessor(filepath.Join(d.Path, store), filepath.Join(d.Path, name))
+		} else {
+			err = d.FS.RemoveAll(filepath.Join(d.Path, name))
+		}
+		if err != nil {
 			d.Log.Warn("cannot delete the remaining files of a removed shard", "error", err)
 		}
 	}

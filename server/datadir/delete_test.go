@@ -6,9 +6,11 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
 // TestDeleteIsAtomicAcrossCrashes checks that a crash at any step of deleting a shard's directory never leaves a partial directory under
@@ -82,5 +84,36 @@ func TestDeleteRemovesEarlierRemains(t *testing.T) {
 	}
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) > 0 {
 		t.Errorf("got %v, %v; want an empty directory", entries, err)
+	}
+}
+
+// TestReplacementLeavesOneWholeStore checks a crash before each write of ReplaceBySubdirectory.
+func TestReplacementLeavesOneWholeStore(t *testing.T) {
+	for writes, isDone := 0, false; !isDone; writes++ {
+		files, path := vfs.NewMem(), "/data/"+ShardName(7)
+		if err := errors.Join(files.MkdirAll(path+"/old", 0o700), files.MkdirAll(path+"/received/store/new", 0o700)); err != nil {
+			t.Fatal(err)
+		}
+		left := writes
+		crashing := errorfs.Wrap(files, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
+				left--
+			}
+			if left < 0 {
+				return errorfs.ErrInjected
+			}
+			return nil
+		}))
+		d := Dir{Path: "/data", FS: crashing, Log: slog.New(slog.DiscardHandler)}
+		isDone = d.ReplaceBySubdirectory(path, "received/store") == nil
+		d.FS = files
+		if err := d.FinishDeletions(); err != nil {
+			t.Fatal(err)
+		}
+		all, _ := files.List("/data")
+		names, _ := files.List(path)
+		if len(all) != 1 || !slices.Equal(names, []string{"new"}) && (isDone || !slices.Contains(names, "old")) {
+			t.Errorf("after %d writes, the directory has %q, and the store has %q", writes, all, names)
+		}
 	}
 }

@@ -2,16 +2,20 @@ package node
 
 import (
 	"context"
-	"time"
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
-// A replica without data receives the files of its leader's store (raftfsm/snapshot_files.go). The node then closes the
-// replica, moves the new store to the place of the empty one, and opens the replica again. The log, the term and the
-// vote stay.
+// A replica that needs a copy receives the files of its leader's store (raftfsm/snapshot_files.go). The node then closes the
+// replica, moves the new store to the place of the old one, and opens the replica again. The term and the vote stay.
+
+// receivedStore is a complete store in a subdirectory of the replica's own.
+type receivedStore struct {
+	path string
+	at   logPosition // of its checkpoint
+}
 
 // A store is sent as files from these sizes on. A smaller one takes less time as records than a replica takes to reopen.
 const (
@@ -30,8 +34,8 @@ func (sh *Shard) fileOptions(isMeta bool) *raftfsm.FileOptions {
 		o.MinBytes = minCopiedSmallFile
 	}
 	if !n.Member.cannotMoveStores.Load() {
-		o.OnReceived = func(path string) {
-			sh.receivedStore.Store(&path)
+		o.OnReceived = func(path string, index, term uint64) {
+			sh.receivedStore.Store(&receivedStore{path, logPosition{index, term}})
 			background.Signal(n.Member.wakeReplicas)
 		}
 	}
@@ -41,12 +45,12 @@ func (sh *Shard) fileOptions(isMeta bool) *raftfsm.FileOptions {
 // adoptReceivedStores closes the replicas that have received a store, and puts that in place. OpenAll reopens them.
 func (m *Member) adoptReceivedStores(ctx context.Context) {
 	for _, sh := range m.node.Local() {
-		path := sh.receivedStore.Swap(nil)
-		if path == nil {
+		received := sh.receivedStore.Swap(nil)
+		if received == nil {
 			sh.Group.DiscardUnusedFiles()
 			continue
 		}
-		if err := m.adoptStore(ctx, sh, *path); err != nil && ctx.Err() == nil {
+		if err := m.adoptStore(ctx, sh, *received); err != nil && ctx.Err() == nil {
 			m.cannotMoveStores.Store(!aof.IsNoSpace(err))
 			m.node.log.Error("the received store cannot be put in place", "shard", sh.ID, "error", err)
 		}
@@ -54,18 +58,25 @@ func (m *Member) adoptReceivedStores(ctx context.Context) {
 	}
 }
 
-func (m *Member) adoptStore(ctx context.Context, sh *Shard, path string) error {
-	closing, cancel := context.WithTimeout(ctx, 30*time.Second)
+func (m *Member) adoptStore(ctx context.Context, sh *Shard, received receivedStore) error {
+	closing, cancel := context.WithTimeout(ctx, closeShardTimeout)
 	defer cancel()
 	if err := m.node.CloseShard(closing, sh); err != nil {
 		return err
 	}
-	if _, _, _, _, hasData := sh.Engine.Durable(); hasData { // it has caught up from another leader's log
+	if !sh.lacksEntry(received.at) { // it has caught up from another leader's log
 		return nil
 	}
-	if err := m.node.dir().ReplaceBySubdirectory(m.FolderOf(sh.ID), path); err != nil {
+	if err := m.node.dir().ReplaceBySubdirectory(m.FolderOf(sh.ID), received.path); err != nil {
 		return err
 	}
 	m.node.log.Info("a snapshot has been installed", "shard", sh.ID, "as", "files")
-	return nil
+	if last, err := sh.raftLog.LastIndex(); err != nil || last == 0 {
+		return err
+	}
+	// A log that ends before its store would look as if it had lost entries, and the replica's vote would hardly count.
+	if err := sh.raftLog.Reset(received.at.index, received.at.term); err != nil {
+		return err
+	}
+	return m.node.AOF.Sync()
 }

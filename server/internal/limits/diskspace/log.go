@@ -40,6 +40,13 @@ func (mgr *Manager) RetainLimits() (keep, pin int64) {
 	return mgr.Space(mgr.Config.Load()).RetainedLog(mgr.Decision())
 }
 
+// CatchUpLimits implements raftfsm.Options.CatchUpLimits.
+func (mgr *Manager) CatchUpLimits() raftfsm.CatchUpLimits {
+	d := mgr.Decision()
+	entries := governor.CatchUpEntries(mgr.Config.Load().MemoryBudget(), len(mgr.Shards.Local()))
+	return raftfsm.CatchUpLimits{MemberBytes: d.MemberLog, CopyBytes: d.CopyLog, Entries: entries}
+}
+
 // observeLog returns the state of the log.
 func (mgr *Manager) observeLog() governor.Log {
 	s := mgr.AOF.Stats()

@@ -71,6 +71,10 @@ type Decision struct {
 	CheckpointEarly bool  // all shards take a checkpoint while it still fits
 	plentyOfSpace   bool
 	headroomNeeded  int64
+
+	// The log that may be retained for another node which is down or lags, and for one that is being copied. They apply
+	// where they exceed Space.RetainedLog.
+	MemberLog, CopyLog int64
 }
 
 // Plan returns the decision that follows last.
@@ -80,6 +84,7 @@ func Plan(last Decision, o Observation) Decision {
 	d.planSqueeze(&o.Disk)
 	d.planRoom(&o.Disk)
 	d.planSlack(&o.Disk)
+	d.planCatchUp(&o.Disk)
 	d.planFreeSpace(&o.FreeSpace)
 	d.planHeadroom(&o)
 	return d

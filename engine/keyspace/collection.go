@@ -3,6 +3,7 @@ package keyspace
 import (
 	"bytes"
 	"errors"
+	"fmt"
 
 	"github.com/zeebo/xxh3"
 
@@ -422,6 +423,9 @@ func (h *collectionHome) readNode(id uint32) (l *front.Loc, node []byte, live bo
 func (h *collectionHome) Node(id uint32) []byte {
 	if h.tx.source == fromView {
 		node, err := h.detachedNode(id)
+		if errors.Is(err, errNodeMissing) {
+			err = h.missingNodeError()
+		}
 		if err != nil {
 			h.tx.fail(err)
 			return nil
@@ -439,7 +443,7 @@ func (h *collectionHome) Node(id uint32) []byte {
 	l, node, live := h.readNode(id)
 	if !live {
 		if !h.tx.cold {
-			h.tx.fail(errNodeMissing)
+			h.tx.fail(h.missingNodeError())
 		}
 		return nil
 	}
@@ -451,6 +455,11 @@ func (h *collectionHome) Node(id uint32) []byte {
 		h.tx.effort += len(node)
 	}
 	return node
+}
+
+// missingNodeError returns errNodeMissing with the collection's key, which can still be deleted.
+func (h *collectionHome) missingNodeError() error {
+	return fmt.Errorf("%w: delete the key %.200q of database %d", errNodeMissing, h.key, h.db)
 }
 
 // detachedNode returns a node from the transaction's view. Each node is a step of a long read.
@@ -472,7 +481,7 @@ func (h *collectionHome) WriteNode(id uint32) []byte {
 	h.endNode(id)
 	l, node, live := h.findNode(id)
 	if !live {
-		return h.failWithBuffer(errNodeMissing, dummyNodeSize)
+		return h.failWithBuffer(h.missingNodeError(), dummyNodeSize)
 	}
 	return h.tx.growEntry(l, len(node), value.Natural, h.tx.freshUse())
 }
@@ -486,7 +495,7 @@ func (h *collectionHome) ResizeNode(id uint32, n int) []byte {
 	h.endNode(id)
 	l, node, live := h.findNode(id)
 	if !live {
-		return h.failWithBuffer(errNodeMissing, n)
+		return h.failWithBuffer(h.missingNodeError(), n)
 	}
 	h.chargeKey(int64(n - len(node)))
 	return h.tx.growEntry(l, n, value.Natural, h.tx.freshUse())
@@ -572,7 +581,7 @@ func (h *collectionHome) RemoveUnreadNode(id uint32) (size int) {
 	var err error
 	switch {
 	case !live:
-		err = errNodeMissing
+		err = h.missingNodeError()
 	case l.Known():
 		h.tx.removeEntry(&l)
 	default:

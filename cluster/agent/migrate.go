@@ -55,6 +55,8 @@ type MigratorOptions struct {
 	Little int // and they have at most this many bytes; default 512 KiB
 	// ReadAhead reads the next records while the previous ones are sent. Metadata and the target's log are then used concurrently.
 	ReadAhead bool
+	// ComparesDigests extends the verification of a copy from its counts to the contents of some slots. It prolongs the freeze.
+	ComparesDigests bool
 	// Pace is called between bounded steps of work while no slot is frozen, and may sleep. It may be nil.
 	Pace   func()
 	Logger *slog.Logger
@@ -143,9 +145,10 @@ type migrationRun struct {
 	m               metadata.Migration // as of this attempt's last metadata change
 	ranges          []keyspace.SlotRange
 	target          control.ShardLog
-	importSeq       uint64       // sequence number of the last import command
-	pendingRemovals int64        // collections that the target has yet to remove
-	inFlight        *importBatch // or nil
+	importSeq       uint64             // sequence number of the last import command
+	pendingRemovals int64              // collections that the target has yet to remove
+	inFlight        *importBatch       // or nil
+	stepReplies     []control.LogReply // to the steps at the end of the last batch
 
 	frozen bool // clients are blocked, and failing the attempt would unblock them
 }
@@ -341,10 +344,8 @@ func (r *migrationRun) freezeAndCommit(ctx context.Context, x *keyspace.SlotExpo
 	return errors.Join(err, r.sourceStep(ctx, command.SlotsThaw))
 }
 
-// sendRestAndSeal sends the remaining changes of the frozen slots and seals the import. The seal shares an entry with
-// the last changes, because clients are waiting.
+// sendRestAndSeal sends the remaining changes of the frozen slots, verifies the copy, and seals the import.
 func (r *migrationRun) sendRestAndSeal(ctx context.Context, x *keyspace.SlotExport) error {
-	seal := r.stepArgs(command.SlotsSeal)
 	for {
 		parts, err := x.Changes(maxChangesPerRead, r.migrator.opts.Part)
 		if err != nil {
@@ -360,7 +361,7 @@ func (r *migrationRun) sendRestAndSeal(ctx context.Context, x *keyspace.SlotExpo
 			}
 			err = r.sendParts(ctx, parts)
 		default:
-			if err = r.sendParts(ctx, parts, seal); err == nil {
+			if err = r.sendLastParts(ctx, x, parts); err == nil {
 				return nil
 			}
 			if errors.Is(err, keyspace.ErrUnremoved) {
@@ -371,6 +372,26 @@ func (r *migrationRun) sendRestAndSeal(ctx context.Context, x *keyspace.SlotExpo
 			return err
 		}
 	}
+}
+
+// sendLastParts sends the last changes, verifies the copy, and seals the import. All of that takes one entry, because clients are
+// waiting. But once the migration is committed, any later attempt would own a sealed import, so the seal then follows the verification.
+func (r *migrationRun) sendLastParts(ctx context.Context, x *keyspace.SlotExport, parts [][]byte) error {
+	v, err := r.beginVerification(x)
+	if err != nil {
+		return err
+	}
+	steps, isCommitted := v.steps(), r.m.State != metadata.MigrationCopying
+	if !isCommitted {
+		steps = append(steps, r.stepArgs(command.SlotsSeal))
+	}
+	if err := r.sendParts(ctx, parts, steps...); err != nil {
+		return err
+	}
+	if err := v.check(ctx, r.stepReplies); err != nil || !isCommitted {
+		return err
+	}
+	return r.runStep(ctx, r.target, command.SlotsSeal)
 }
 
 // handOver makes the target own the frozen slots, and flips the slot map. If a flush has invalidated the target's copy,
@@ -564,7 +585,7 @@ func (r *migrationRun) propose(ctx context.Context, log control.ShardLog, comman
 		return nil, fmt.Errorf("%d replies to %d commands", len(replies), len(commands))
 	}
 	for i := range replies {
-		if err := replies[i].Err(); err != nil {
+		if err := replies[i].Err(); err != nil && !isUnsupportedCheck(commands[i], &replies[i]) {
 			return nil, err
 		}
 	}

@@ -24,6 +24,7 @@ type importBatch struct {
 
 	done            chan struct{} // closed once the following fields are final
 	pendingRemovals int64
+	stepReplies     []control.LogReply // of the last entry
 	err             error
 }
 
@@ -52,18 +53,20 @@ func (r *migrationRun) sendBatch(ctx context.Context, b *importBatch) {
 		if e.imports > 0 {
 			b.pendingRemovals = replies[e.imports-1].FirstNumber()
 		}
+		b.stepReplies = replies[e.imports:]
 		r.migrator.sent.Add(int64(e.bytes))
 	}
 }
 
-// awaitBatch waits for the batch in flight, if there is one, and updates pendingRemovals from its replies.
+// awaitBatch waits for the batch in flight, if there is one, and updates pendingRemovals and stepReplies from its replies.
 func (r *migrationRun) awaitBatch() error {
 	b := r.inFlight
 	if b == nil {
 		return nil
 	}
 	<-b.done
-	if r.inFlight, r.pendingRemovals = nil, b.pendingRemovals; b.err != nil {
+	r.inFlight, r.pendingRemovals, r.stepReplies = nil, b.pendingRemovals, b.stepReplies
+	if b.err != nil {
 		return fmt.Errorf("send records: %w", b.err)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -48,6 +49,7 @@ type migrationFixture struct {
 	shards   [2]*fixtureShard
 	counters []int64
 	next     int
+	elapsed  time.Duration // on the clocks of the shards
 	crash    context.CancelCauseFunc
 
 	requests int // made by migrators so far
@@ -102,7 +104,7 @@ func (s *fixtureShard) apply(commands ...[][]byte) []control.LogReply {
 		b.AddWrite(command.Lookup(args[0]), 0, args)
 	}
 	s.index++
-	if err := s.e.Apply(s.index, 1, b.Seal(engine.Header{Clock: 1000, Seed: 1}), b); err != nil {
+	if err := s.e.Apply(s.index, 1, b.Seal(engine.Header{Clock: 1000 + s.m.elapsed.Milliseconds(), Seed: 1}), b); err != nil {
 		s.m.t.Fatal(err)
 	}
 	return replies.List

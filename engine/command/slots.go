@@ -16,11 +16,14 @@ import (
 //	LARDER.SLOTS step migration attempt [DB:databases] range [range ...]
 //	LARDER.IMPORT migration attempt entry seed records
 //
-// Without DB, a step changes all databases. LARDER.SLOTS replies OK, except for three steps. CLOCK changes nothing, and replies with the
+// Without DB, a step changes all databases. LARDER.SLOTS replies OK, except for these steps. CLOCK changes nothing, and replies with the
 // shard's steady time and offset. STATE replies with the numbers of slots that are owned, frozen by this
 // migration, importing for it, foreign, and in any other state. DROP replies with the number of keys and collection
 // nodes that it removed, which is 0 once none are left. LARDER.IMPORT replies with the number of collections that
 // remain to be removed.
+//
+// COUNT and DIGEST change nothing, so they need no feature level: 0.14.0 applies them with a syntax error. COUNT replies with the
+// numbers of keys and of nodes that each slot has imported, and DIGEST with the digest of all those records.
 //
 // The step TOKENS belongs to the recovery of a shard. In place of a migration, it has the argument of keyspace.Tx.RaiseTokenLead.
 var slotCommands = []Command{
@@ -45,6 +48,8 @@ const (
 	SlotsDisown      = "FOREIGN"
 	SlotsDrop        = "DROP"
 	SlotsClock       = "CLOCK"
+	SlotsCount       = "COUNT"
+	SlotsDigest      = "DIGEST"
 	slotsTokens      = "TOKENS"
 )
 
@@ -154,6 +159,10 @@ func runSlotStep(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Simple(reply.OK)
 		return
 	}
+	if (name == SlotsCount || name == SlotsDigest) && ok {
+		describeImport(tx, name, named.OrAll(), migration, attempt, ranges, w)
+		return
+	}
 	step, known := slotSteps[name]
 	if !ok || !known && name != SlotsDrop {
 		w.Error(reply.Syntax)
@@ -180,6 +189,31 @@ func runSlotStep(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Array(len(counts))
 	for _, n := range counts {
 		w.Int(int64(n))
+	}
+}
+
+// describeImport implements the steps COUNT and DIGEST.
+func describeImport(tx *keyspace.Tx, step string, databases keyspace.DatabaseSet, migration, attempt uint64, ranges []keyspace.SlotRange, w reply.Writer) {
+	if w == reply.Discard {
+		return
+	}
+	if step == SlotsDigest {
+		if sum, err := tx.ImportDigest(databases, migration, attempt, ranges); err != nil {
+			replySlotError(w, err)
+		} else {
+			w.Int(int64(sum))
+		}
+		return
+	}
+	tallies, err := tx.ImportTallies(databases, migration, attempt, ranges)
+	if err != nil {
+		replySlotError(w, err)
+		return
+	}
+	w.Array(2 * len(tallies))
+	for _, t := range tallies {
+		w.Int(t.Keys)
+		w.Int(t.Nodes)
 	}
 }
 

@@ -35,7 +35,8 @@ type SlotExport struct {
 	slots     [front.Slots]bool
 	cursor    exportPosition // where the walk resumes; written only by the export, under the shared lock
 	tx        Tx
-	timeShift int64 // see ShiftTimes
+	timeShift int64  // see ShiftTimes
+	afterRead func() // see SetReadHook
 
 	libraries  []*Library            // not sent yet; they precede all other records
 	indexes    []IndexDefinition     // likewise
@@ -131,6 +132,10 @@ func (x *SlotExport) Close() {
 	x.ks.mu.exports = slices.DeleteFunc(x.ks.mu.exports, func(y *SlotExport) bool { return y == x })
 	x.invalidate()
 }
+
+// SetReadHook sets a function that the walk calls without the lock, between reading a range of records and passing it. Simulations
+// sleep in it, as a read from the disk would.
+func (x *SlotExport) SetReadHook(afterRead func()) { x.afterRead = afterRead }
 
 // Seed returns the hash seed, which determines the order of records.
 func (ks *Keyspace) Seed() uint64 {
@@ -233,6 +238,9 @@ func (x *SlotExport) exportRange(size int) (parts [][]byte, err error) {
 		x.moveTo(x.cursor)
 		return nil, err
 	}
+	if x.afterRead != nil && len(list) > 0 {
+		x.afterRead()
+	}
 	next := exportPosition{x.cursor.space, to.Slot, to.Hash}
 	if to.Slot == front.Slots {
 		next = exportPosition{space: x.cursor.space + 1}
@@ -270,22 +278,39 @@ func (x *SlotExport) exportedHash(slot uint16, hash uint64) uint64 {
 
 // pack adds an existing key or node to p. It skips nodes of deleted collections.
 func (x *SlotExport) pack(p *packer, db int, nodes bool, r *scannedEntry) {
-	it := front.Item{Kind: r.entry.Kind, Enc: r.entry.Enc, Expire: r.entry.Expire, Value: r.entry.Value}
-	if nodes {
-		id := collectionID{r.position.Namespace, r.position.Slot, r.position.Hash >> value.NodeBits}
-		if _, dead := x.dead[id]; !dead {
-			p.add(&slotRecord{kind: recordNode, db: db, slot: r.position.Slot, hash: x.exportedHash(r.position.Slot, r.position.Hash), item: it})
-		}
+	s, ok := x.recordOf(db, nodes, r)
+	if !ok {
 		return
+	}
+	if !nodes {
+		s.recency = x.ks.exportRecencyLocked(x.ks.mu.dbs[db], r)
+	}
+	p.add(&s)
+}
+
+// recordOf converts an existing key or node for the target, without its recency. ok is false for a node of a deleted collection.
+func (x *SlotExport) recordOf(db int, nodes bool, r *scannedEntry) (s slotRecord, ok bool) {
+	it, slot := itemOf(r.entry), r.position.Slot
+	if nodes {
+		if x.isDeadNode(r) {
+			return s, false
+		}
+		return slotRecord{kind: recordNode, db: db, slot: slot, hash: x.exportedHash(slot, r.position.Hash), item: it}, true
 	}
 	// a corrupt root is sent as it is, and the target rejects it
 	if it.Enc == value.Large && collection.CheckRoot(it.Value, it.Kind, it.Enc) == nil {
-		it.Value = collection.WithNumber(it.Value, x.exportedNumber(r.position.Slot, collection.Number(it.Value)))
+		it.Value = collection.WithNumber(it.Value, x.exportedNumber(slot, collection.Number(it.Value)))
 	}
 	if x.timeShift != 0 {
 		it = shiftTimes(it, x.timeShift)
 	}
-	p.add(&slotRecord{kind: recordKey, db: db, key: r.key, item: it, recency: x.ks.exportRecencyLocked(x.ks.mu.dbs[db], r)})
+	return slotRecord{kind: recordKey, db: db, key: r.key, item: it}, true
+}
+
+// isDeadNode reports whether a node belongs to a deleted collection.
+func (x *SlotExport) isDeadNode(r *scannedEntry) bool {
+	_, dead := x.dead[collectionID{r.position.Namespace, r.position.Slot, r.position.Hash >> value.NodeBits}]
+	return dead
 }
 
 // packer encodes records into parts of about size bytes.

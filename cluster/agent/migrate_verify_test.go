@@ -35,7 +35,7 @@ func (l editedLog) Propose(ctx context.Context, commands [][][]byte) ([]control.
 func (m *migrationFixture) runEdited(edit func(args [][]byte) [][]byte) error {
 	source := m.shards[0]
 	return NewMigrator(MigratorOptions{
-		Metadata: m, Source: source, Export: source.e.SlotExport, Seed: source.e.Keys().Seed, Part: 1, ComparesDigests: true,
+		Metadata: m, Source: source, ExportIn: source.e.SlotExportIn, Seed: source.e.Keys().Seed, Part: 1, ComparesDigests: true,
 		Target: func(uint32) control.ShardLog { return editedLog{m.shards[1], edit} },
 		Clock:  func() time.Time { return time.Time{} }, // no limit on the time of a digest
 	}).Run(m.t.Context(), m.d.Migrations[0].ID)
@@ -157,7 +157,7 @@ func TestMigrationRecountsASlotWithAWrongCounter(t *testing.T) {
 	source, slot := m.shards[0], keyspace.Slot([]byte(key))
 	ranges := []keyspace.SlotRange{{From: slot, To: slot}}
 	other.apply(largeSet(key))
-	x := other.e.SlotExport(ranges)
+	x := other.e.SlotExportIn(keyspace.AllDatabases(), ranges)
 	defer x.Close()
 	root, _, err := x.Next(1 << 20)
 	if err != nil {
@@ -171,7 +171,7 @@ func TestMigrationRecountsASlotWithAWrongCounter(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	counted := source.e.SlotExport(ranges)
+	counted := source.e.SlotExportIn(keyspace.AllDatabases(), ranges)
 	defer counted.Close()
 	if got := counted.Tallies(ranges)[0]; got.Nodes == 0 {
 		t.Fatalf("the slot has the counters %+v, want a wrong number of nodes", got)

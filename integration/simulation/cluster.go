@@ -51,9 +51,10 @@ type Cluster struct {
 	latency *latencies
 	shards  int // with more than one, the servers run in cluster mode
 
-	voters       int  // per shard, if more than three
-	leaseReads   bool // the servers run with lease-reads yes
-	longCommands bool // commands can take time; see Node.prolongCommands
+	voters          int  // per shard, if more than three
+	leaseReads      bool // the servers run with lease-reads yes
+	smallMigrations bool // see tuneMigrator
+	longCommands    bool // commands can take time; see Node.prolongCommands
 
 	lookupSeed  uint64       // if not 0, overwrites defer their lookups; see Node.lookupsHook
 	lookupPolls atomic.Int64 // that have found deferred lookups
@@ -262,7 +263,8 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 	return server.StartWith(ctx, c, slog.New(suspendedLog{Handler: slog.NewTextHandler(&p.node.output, nil), suspension: &p.node.suspension}),
 		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.late, Paused: p.node.pauseHook(), ResolvesLookups: p.node.lookupsHook(), LeaseClock: p.node.leaseClock.now,
 			ClockError: time.Duration(p.node.clockError.Load()), BootID: strconv.Itoa(p.disk.boots),
-			FeatureLevel: int(p.node.featureLevel.Load()), OneOfMany: true, SmallFiles: true, WrapBucket: func(b backup.Bucket) backup.Bucket { return hostBucket{b, p.host} }})
+			FeatureLevel: int(p.node.featureLevel.Load()), OneOfMany: true, SmallFiles: true, TuneMigrator: p.node.cluster.tuneMigrator,
+			WrapBucket: func(b backup.Bucket) backup.Bucket { return hostBucket{b, p.host} }})
 }
 
 // late is the server's server.Options.Late.

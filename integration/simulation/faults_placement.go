@@ -39,6 +39,9 @@ func (r *Run) spreadableDatabases() []int {
 	if r.Features["no-backup"] {
 		list = append(list, omittedDB, omittedDB)
 	}
+	if r.Features["database-short-lived"] {
+		list = append(list, shortLivedDB, shortLivedDB, shortLivedDB)
+	}
 	if r.Features["histories"] {
 		list = append(list, 0)
 	}

@@ -204,6 +204,8 @@ var features = []feature{
 	{name: "no-backup", percent: 70, needs: []string{"databases", "archive"}, workload: newOmitted},
 	{name: "unmounted-volume", percent: 80, needs: []string{"single-node", "archive"}, exclusive: true, inject: inSource(unmountVolume)},
 	{name: "slow-follower", percent: 40, replicated: true, exclusive: true, inject: inSource(slowFollower)},
+	{name: "short-lived", percent: 60, needs: []string{"shards", "migrate"}, workload: newShortLived},
+	{name: "database-short-lived", percent: 50, needs: []string{"databases", "move-database"}, workload: newShortLived},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.
@@ -245,6 +247,10 @@ var conflicts = func() [][]string {
 		for _, name := range []string{"feeds", "ordinary-day", "move-near-maxdisk", "move-near-maxmemory"} {
 			sets = append(sets, []string{"recover-shard", limit, name})
 		}
+	}
+	// The lasting keys of these workloads would fill the nodes, or the cache's limit in cluster mode.
+	for _, name := range shortLivedFeatures {
+		sets = append(sets, []string{name, "maxdisk"}, []string{name, "no-overflow"}, []string{name, "shards", "db-limit"})
 	}
 	// Only one fault can be early; slow-disks, bad-links and bridge combine freely.
 	sets = append(sets, []string{"degraded-disk", "degraded-links"}, []string{"degraded-disk", "cut-link"}, []string{"degraded-links", "cut-link"})

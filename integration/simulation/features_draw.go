@@ -69,7 +69,8 @@ var seedSizes = []seedSize{
 }
 
 // costlyFeatures add nodes or much data. Each about doubles the CPU time of a small seed.
-var costlyFeatures = []string{"five-voters", "read-replica", "standby", "maxdisk", "no-overflow", "huge-collection", "cold-scripts", "branches"}
+var costlyFeatures = append([]string{"five-voters", "read-replica", "standby", "maxdisk", "no-overflow", "huge-collection", "cold-scripts", "branches"},
+	shortLivedFeatures...)
 
 // cheapFeatures add checks at little cost, and excuse no failure.
 var cheapFeatures = []string{"replica-reads", "expiry", "field-ttls", "scripts", "grace", "locks", "rate-limits", "blackout"}

@@ -282,6 +282,7 @@ func (r *Run) newCluster(name string, nodes int, directives ...string) *Cluster 
 	}
 	c := newCluster(r.Seed, nodes, shards, filepath.Join(r.Dir, name))
 	c.reshards = r.Features.hasAny("databases", "reshard", "ledger", "move-near-maxdisk", "move-near-maxmemory", "auto-balance")
+	c.smallMigrations = r.Features.hasAny(shortLivedFeatures...)
 	c.longCommands = r.Features["long-commands"]
 	if r.Features["deferred-lookups"] {
 		c.lookupSeed = r.Seed + 1

@@ -64,6 +64,7 @@ func newMember(n *Node) *Member {
 	m.Member = membership.New(memberHost{n}, n.config, n.log, n.options.Network, Version)
 	m.recovery = shardrecovery.New(recoveryHost{serviceHost{n}}, n.log)
 	m.FeatureLevel = cmp.Or(n.options.FeatureLevel, m.FeatureLevel)
+	m.TuneMigrator = n.options.TuneMigrator
 	m.HasNewSecret = n.options.Embedded != nil
 	return m
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/cluster/agent"
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/embedded"
@@ -40,6 +41,8 @@ type Hooks struct {
 	Embedded *embedded.Process
 	// SmallFiles makes the stores use value files of a few KiB, for nearly all values. It is for simulations.
 	SmallFiles bool
+	// TuneMigrator, if set, changes the options of each migration's driver. It is for simulations.
+	TuneMigrator func(*agent.MigratorOptions)
 	// WrapBucket, if set, wraps the buckets of backup-to and follow-from. It is for simulations.
 	WrapBucket func(backup.Bucket) backup.Bucket
 	// FeatureLevel, if set, replaces the feature level that the node announces. It is for simulations of upgrades.

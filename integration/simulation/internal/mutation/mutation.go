@@ -77,6 +77,10 @@ var All = []Mutation{
 	{"feed-misses-expiry", "single-node feeds expiry", []Edit{
 		{"engine/keyspace/feeds_changes.go", "func (t *feedTracker) record(c *change) {", "@if MUTATED && c.expired { return }"},
 	}},
+	{"deletion-not-migrated", "database-short-lived", []Edit{
+		{"engine/keyspace/export.go", "if c.position.compare(p) >= 0", "@ && !MUTATED"},
+		{"cluster/agent/migrate_verify.go", "replies []control.LogReply) error {", "@if MUTATED { return nil };"},
+	}},
 	{"shard-removed-before-archive", "archive ledger", []Edit{
 		{"cluster/plan/sizes.go", "return archives && s.Born", "@ && !MUTATED"},
 	}},

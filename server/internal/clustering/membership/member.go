@@ -35,6 +35,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/larder-db/larder/cluster/agent"
 	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/cluster/status"
@@ -108,6 +109,8 @@ type Member struct {
 	FeatureLevel int
 	// HasNewSecret means that no other cluster can know the node's secret, so that it need not listen for one.
 	HasNewSecret bool
+	// TuneMigrator, if set, changes the options of each migration's driver.
+	TuneMigrator func(*agent.MigratorOptions)
 
 	node    Node
 	config  *config.Config

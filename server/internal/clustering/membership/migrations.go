@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/cluster/status"
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/work"
@@ -113,11 +114,16 @@ func (g *migrations) newDriver(sh *Shard, one *metadata.Migration) *agent.Migrat
 		return nil
 	}
 	m := g.member
-	driver := agent.NewMigrator(agent.MigratorOptions{
+	options := agent.MigratorOptions{
 		Metadata: m.Meta.Load(), Source: control.GroupLog{Group: sh.Group, Loop: MigrationLoop},
 		ExportIn: sh.Engine.SlotExportIn, Seed: sh.Engine.Keys().Seed, Target: m.LeaderLog, Logger: m.log,
 		Settings: sh.Engine.Keys().DatabaseSettings, Archive: m.archiveOnLeader, ReadAhead: true, Pace: m.node.NewTask(work.Migration).Step,
-	})
+		ComparesDigests: invariants.Enabled,
+	}
+	if m.TuneMigrator != nil {
+		m.TuneMigrator(&options)
+	}
+	driver := agent.NewMigrator(options)
 	if g.mu.drivers == nil {
 		g.mu.drivers, g.mu.stopped = map[uint64]*agent.Migrator{}, map[uint64]pausedMigration{}
 	}
@@ -163,6 +169,9 @@ func (g *migrations) runDriver(ctx context.Context, sh *Shard, driver *agent.Mig
 	case err == nil:
 		log.Info("migration finished", "migration", id, "sent_bytes", driver.Sent())
 	case errors.Is(err, agent.ErrPaused), ctx.Err() != nil:
+	case errors.Is(err, agent.ErrDifferent):
+		log.Error("a migration has not been committed, and copies the slots again; please report this bug", "error", err)
+		invariants.Check(false, err.Error()) // the next attempt would hide the bug from the tests
 	default:
 		log.Warn("a migration step failed; retrying", "error", err)
 	}

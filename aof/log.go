@@ -315,10 +315,9 @@ func (l *Log) closeFiles() error {
 
 // Stats holds the log's metrics. Counters start at Open.
 type Stats struct {
-	Segments        int   // excluding spares and the prepared segment
-	Spares          int   // files kept for reuse, including the prepared segment
-	Bytes           int64 // total size of all files
-	Shards          int
+	Segments        int    // excluding spares and the prepared segment
+	Spares          int    // files kept for reuse, including the prepared segment
+	Bytes           int64  // total size of all files
 	Writes          uint64 // system calls that appended records
 	Written         int64  // bytes of records
 	Unsynced        int64  // bytes of Written that are not yet on stable storage
@@ -332,8 +331,6 @@ type Stats struct {
 	// PrepareErr is the error from preparing the next segment, such as a full disk. While it persists, entries are
 	// rejected once the current segment is full. Preparation is retried every second.
 	PrepareErr error
-	// RetireErr is the error from removing obsolete segments.
-	RetireErr error
 }
 
 // statsLockTimeout is how long Stats and Pinned wait for the log's lock, which is held during writes.
@@ -352,20 +349,16 @@ func (l *Log) tryLock() bool {
 
 // Stats returns the log's metrics. While the disk is unresponsive, it returns the previous result.
 func (l *Log) Stats() Stats {
-	l.shards.RLock()
-	shards := len(l.shards.byID)
-	l.shards.RUnlock()
 	if !l.tryLock() {
 		if last := l.lastStats.Load(); last != nil {
 			return *last
 		}
-		return Stats{Shards: shards}
+		return Stats{}
 	}
 	defer l.mu.Unlock()
 	st := Stats{
 		Segments:        len(l.mu.segments),
 		Spares:          len(l.mu.spares),
-		Shards:          shards,
 		Writes:          l.mu.writes,
 		Written:         l.mu.written,
 		Unsynced:        l.mu.written - l.mu.synced,
@@ -376,7 +369,6 @@ func (l *Log) Stats() Stats {
 		SlowestSync:     l.mu.slowestSync,
 		SegmentsRetired: l.mu.segmentsRetired,
 		PrepareErr:      l.mu.prepareErr,
-		RetireErr:       l.mu.retireErr,
 	}
 	for _, s := range l.mu.segments {
 		st.Bytes += s.onDisk()

@@ -88,7 +88,7 @@ type backupStatusLine struct {
 	visible bool
 }
 
-// print shows an estimate, at most once per second. It ignores nil, which older servers report.
+// print shows an estimate, at most once per second. It ignores nil.
 func (l *backupStatusLine) print(e *status.Estimate) {
 	if e == nil || time.Since(l.printed) < time.Second {
 		return

@@ -37,7 +37,6 @@ type clusterReplicasCmd struct {
 }
 
 func (c *clusterReplicasCmd) Run() error {
-	// The request has no one_voter field, which older servers refuse.
 	if err := c.call(http.MethodPut, "/v1/replication-factor", admin.SetReplicas{Replicas: c.Count}, nil); err != nil {
 		return err
 	}

@@ -9,9 +9,7 @@ type Metrics struct {
 	Compactions    int64 // completed since Open
 	Compacting     bool
 	CacheBytes     int64 // of the block cache, which other stores may share
-	TableCache     int   // tables held open
 	FilterHits     int64 // reads that a bloom filter saved
-	FilterMisses   int64
 
 	// TransientBytes is the part of DiskBytes that is freed without further work: the output of running compactions, and obsolete files.
 	TransientBytes int64
@@ -50,9 +48,7 @@ func (s *Store) Metrics() Metrics {
 		Compactions:    p.Compact.Count,
 		Compacting:     p.Compact.NumInProgress > 0,
 		CacheBytes:     p.BlockCache.Size,
-		TableCache:     int(p.FileCache.TableCount),
 		FilterHits:     p.Filter.Hits,
-		FilterMisses:   p.Filter.Misses,
 	}
 	m.TransientBytes = p.Compact.InProgressBytes + int64(p.Table.Local.ObsoleteSize+p.Table.Local.ZombieSize)
 	m.GarbageBytes = int64(p.Table.Garbage.PointDeletionsBytesEstimate + p.Table.Garbage.RangeDeletionsBytesEstimate)

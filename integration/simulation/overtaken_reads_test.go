@@ -224,7 +224,7 @@ func TestWaitCountsTheQuorumDuringAHandover(t *testing.T) {
 	})
 }
 
-// A starting node refuses shared links for a while, as a release before 0.8.0 does.
+// A starting node refuses shared links for a while.
 func TestRestartedLeaderKeepsExactlyOnce(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r, n := startForwarder(t, 3, 3)

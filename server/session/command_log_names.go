@@ -11,5 +11,5 @@ func (t *Table) logName(e *Entry) []byte {
 	return []byte(name)
 }
 
-// restoreAsking is an alias of RESTORE. It is logged as RESTORE, because nodes of the first release do not know it.
+// restoreAsking is an alias of RESTORE. It is logged as RESTORE.
 const restoreAsking = "RESTORE-ASKING"

@@ -52,11 +52,6 @@ type Descriptor struct {
 	AccessesData func(args [][]byte) bool
 	// InMulti runs the command immediately inside MULTI instead of queueing it.
 	InMulti bool
-	// AtLeader makes a follower forward the command to the leader. Larder's own commands have a scope in package route instead.
-	AtLeader bool
-	// Anywhere overrides AtLeader if the cluster has several shards: the command then runs on the client's node. Other commands
-	// run on the shard of their KeysOf, or else on the one that has slot 0 of the database.
-	Anywhere bool
 	// NoResend marks a read that changes state on the leader, such as the position of a cursor. A follower treats it like
 	// a write, and does not forward it again if its outcome is unknown.
 	NoResend bool
@@ -295,7 +290,7 @@ func (t *Table) loggedArgs(e *Entry, args [][]byte) [][]byte {
 }
 
 // AtLeader reports whether the command must run on the leader.
-func (e *Entry) AtLeader() bool { return e.Own == nil || e.Own.AtLeader || e.route.Scope.OnShards() }
+func (e *Entry) AtLeader() bool { return e.Own == nil || e.route.Scope.OnShards() }
 
 // OnlyTells reports whether the command is free of side effects with these arguments: it changes neither keys, nor
 // server state, nor what other clients may do.

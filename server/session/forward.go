@@ -113,12 +113,11 @@ func (l *Loop) newForwardedExec(x *execution) *forwardedCall {
 	c := l.newForwardedCall()
 	transaction := c.beginTransaction()
 	c.parts = make([]int, 0, len(x.steps))
-	sharded := l.host.Node.Routing.Load().Sharded()
 	for i := range x.steps {
 		step := &x.steps[i]
 		c.Write = c.Write || hasSideEffects(step.Entry) // also if the step runs locally
 		moves := step.Entry.Descriptor.Has(command.SelectsDatabase) || step.Entry.Descriptor.Name == "HELLO" && len(step.Args) == 2
-		step.forwarded = !step.isData && step.Entry.AtLeader() && !(sharded && step.Entry.Own.Anywhere)
+		step.forwarded = !step.isData && step.Entry.AtLeader()
 		if !step.isData && !step.forwarded && !moves {
 			continue
 		}

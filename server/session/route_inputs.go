@@ -92,7 +92,7 @@ func (s *session) staysHere(r *request, rt *node.Routing) bool {
 	case e.Name == "script|load":
 		return s.origin != nil && r.part == nil // sent ahead of an EVALSHA; see upstream.scriptsToLoad
 	}
-	return r.entry.Own.Anywhere && rt.Sharded()
+	return false
 }
 
 // plan plans a command, or the transaction of an EXEC.

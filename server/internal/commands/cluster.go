@@ -224,9 +224,6 @@ func describeNode(m *membership.ClusterMap, roles membership.Roles, text *string
 		link = "disconnected"
 	}
 	fmt.Fprintf(text, "%s %s:%d@%d", n.ID, n.Host, n.ClientPort(secure), n.PeerPort)
-	if n.Hostname != "" {
-		text.WriteString("," + n.Hostname)
-	}
 	fmt.Fprintf(text, " %s %s 0 0 %d %s", strings.Join(flags, ","), leader, epoch, link)
 	for i := range m.Shards {
 		if m.LeaderOf(&m.Shards[i]) != n.ID {
@@ -323,13 +320,7 @@ func clusterSlots(c session.Client, _ [][]byte, w *resp.Writer) {
 				w.BulkString(n.Host)
 				w.Int(int64(n.ClientPort(secure)))
 				w.BulkString(n.ID)
-				if n.Hostname == "" {
-					w.Array(0)
-					continue
-				}
-				w.Array(2)
-				w.BulkString("hostname")
-				w.BulkString(n.Hostname)
+				w.Array(0) // no further endpoints
 			}
 		}
 	}
@@ -376,7 +367,7 @@ func clusterShards(c session.Client, _ [][]byte, w *resp.Writer) {
 // writeShardNode writes one node of a CLUSTER SHARDS reply.
 func writeShardNode(m *membership.ClusterMap, w *resp.Writer, n *membership.ClusterNode, role, health string, offset uint64) {
 	fields := 6
-	for _, there := range []bool{n.Port != 0, n.TLSPort != 0, n.Hostname != ""} {
+	for _, there := range []bool{n.Port != 0, n.TLSPort != 0} {
 		if there {
 			fields++
 		}
@@ -396,10 +387,6 @@ func writeShardNode(m *membership.ClusterMap, w *resp.Writer, n *membership.Clus
 	w.BulkString(n.Host)
 	w.BulkString("endpoint")
 	w.BulkString(n.Host)
-	if n.Hostname != "" {
-		w.BulkString("hostname")
-		w.BulkString(n.Hostname)
-	}
 	w.BulkString("role")
 	w.BulkString(role)
 	w.BulkString("replication-offset")

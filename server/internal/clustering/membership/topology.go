@@ -28,7 +28,6 @@ type ClusterMap struct {
 type ClusterNode struct {
 	ID       string // 40 hexadecimal digits
 	Host     string // host for clients
-	Hostname string // may be empty
 	Port     int    // 0 if there is none
 	TLSPort  int    // 0 if there is none
 	PeerPort int

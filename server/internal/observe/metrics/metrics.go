@@ -38,7 +38,6 @@ type Command struct {
 type Check struct {
 	Name  string
 	Fault string // reason for the failure, or "" if the check passed
-	Asked bool   // the check applies only if the request has the parameter ?NAME
 
 	Warning string // a problem that is always shown, but does not fail the check
 }
@@ -84,7 +83,6 @@ func writeChecks(w http.ResponseWriter, r *http.Request, name string, checks []C
 	ready, verbose, text := true, q.Has("verbose"), strings.Builder{}
 	for _, c := range checks {
 		switch {
-		case c.Asked && !q.Has(c.Name):
 		case slices.Contains(q["exclude"], c.Name):
 			fmt.Fprintf(&text, "[+]%s excluded: ok\n", c.Name)
 		case c.Fault == "" && c.Warning != "":

@@ -163,7 +163,7 @@ func (f *logFetcher) fetchOnce(ctx context.Context, s *shardLog, to uint64) (tot
 	if err != nil {
 		return 0, err
 	}
-	defer func() { _ = stream.Close() }() // DecodeLog detects a truncated stream
+	defer func() { _ = stream.Close() }() // Decode detects a truncated stream
 	var entries []Entry
 	size, last, clock := 0, s.last, s.clock
 	store := func() error {

@@ -78,7 +78,7 @@ type Cluster struct {
 	// in place. It is never modified in place.
 	PinnedSlots []Range `json:"pinned_slots,omitempty"`
 	// Together has the groups of databases that automatic balancing does not separate (together.go). Merging lists the shards that
-	// are being merged into others (merge.go). Both are never modified in place.
+	// are being merged into others (plan/merge.go). Both are never modified in place.
 	Together []DatabaseSet `json:"together,omitempty"`
 	Merging  []uint32      `json:"merging,omitempty"`
 	// Databases has the databases with a limit or a policy, sorted by number. It is never modified in place.

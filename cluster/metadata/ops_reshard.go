@@ -10,7 +10,7 @@ import (
 
 // Reshard records a change of the number of shards, or of the shards of some databases, that is in progress.
 // The meta group's leader executes it as a series of
-// migrations, one piece at a time (reshard.go). The slot map shows how far it has come.
+// migrations, one piece at a time (plan/reshard.go). The slot map shows how far it has come.
 type Reshard struct {
 	Shards int `json:"shards"`
 	// Databases is empty if the reshard concerns all. Otherwise Shards is the number of their shards.
@@ -114,6 +114,7 @@ func (d *Cluster) checkNoReshard() error {
 	return nil
 }
 
+// ErrNoReshard refuses an operation on a reshard while there is none.
 var ErrNoReshard = Refuse("there is no reshard in progress")
 
 // StartReshard starts to divide the slots equally among a number of shards. It has no effect if they are so divided. If that

@@ -120,6 +120,7 @@ func (d *Cluster) SamePlacements(other *Cluster) bool {
 		EqualPlacements(d.Placements, other.Placements)
 }
 
+// EqualPlacements reports whether two lists have the same slot maps for the same databases.
 func EqualPlacements(a, b []Placement) bool {
 	return slices.EqualFunc(a, b, func(p, q Placement) bool { return p.Databases == q.Databases && p.hasSameSlots(q) })
 }

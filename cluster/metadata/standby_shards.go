@@ -97,7 +97,7 @@ type StandbyImport struct {
 	Databases DatabaseSet `json:"databases,omitzero"`
 }
 
-// ShardsToFollow is the Op that updates a standby's slot map and shard list to match the states of its shards.
+// FollowShards is the Op that updates a standby's slot map and shard list to match the states of its shards.
 type FollowShards struct {
 	Slots  map[uint32][]Range `json:"slots,omitempty"`
 	Remove []uint32           `json:"remove,omitempty"`

@@ -129,6 +129,7 @@ type Facts struct {
 // AfterFounding returns the facts after the step Found.
 func (f Facts) AfterFounding() Facts {
 	f.Directory, f.Contents, f.WasCalled = Alone, Unused, false
+	f.FilesAreOld = false // the new database has nothing newer
 	if f.Elected == Yes {
 		f.Directory = Member
 	}
@@ -315,7 +316,9 @@ func checkImport(f Facts) error {
 func decideAlone(f Facts) (Step, error) {
 	belongsElsewhere := f.WasCalled || f.Joins && f.Expect != 1
 	needsContents := belongsElsewhere || f.Files != NoFiles || f.Directory == Provisional
-	imports := f.Files != NoFiles && f.Contents == Unused
+	// An empty database may have been drained by a few writes, which its own export would undo.
+	isOutdated := f.FilesAreOld && f.Directory != Provisional
+	imports := f.Files != NoFiles && f.Contents == Unused && !isOutdated
 	switch {
 	case needsContents && f.Contents == ContentsUnknown:
 		return Inspect, nil

@@ -131,7 +131,7 @@ func violation(f Facts, w world, steps []Step) string {
 		return "a node serves beside files that may be newer"
 	case last == Import && asksPeers && f.Expect > 1 && w.peers != AllNew:
 		return "files are imported while another node may have some"
-	case f.Files != NoFiles && !f.Restores && (last == Continue && isUnused || last == Join && f.Directory == Empty):
+	case f.Files != NoFiles && !f.Restores && (last == Continue && isUnused && !(keepsAlone && f.FilesAreOld) || last == Join && f.Directory == Empty):
 		return "Redis's files are ignored"
 	}
 	return ""
@@ -165,6 +165,8 @@ func TestCommonStarts(t *testing.T) {
 		"Redis's volume":     {facts: Facts{Files: Loadable}, steps: []Step{Found, Import}},
 		"files added later":  {Facts{Directory: Alone, Files: Loadable}, world{contents: Unused}, []Step{Inspect, Import}, nil},
 		"stale files":        {Facts{Directory: Alone, Files: Loadable, FilesAreOld: true}, world{contents: Emptied}, []Step{Inspect, Continue}, nil},
+		"drained queue":      {Facts{Directory: Alone, Files: Loadable, FilesAreOld: true}, world{contents: Unused}, []Step{Inspect, Continue}, nil},
+		"export at first":    {facts: Facts{Files: Loadable, FilesAreOld: true}, steps: []Step{Found, Import}},
 		"second move":        {Facts{Directory: Alone, Files: Loadable}, world{contents: HasData}, []Step{Inspect, Exit}, ErrFilesBesideData},
 		"Redis Cluster":      {Facts{InRedisCluster: true}, world{}, []Step{Exit}, ErrFilesOfCluster},
 		"left by a cluster":  {facts: Facts{Directory: Alone, InRedisCluster: true}, steps: []Step{Continue}},

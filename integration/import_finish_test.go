@@ -192,6 +192,8 @@ func TestImportFinishChangesNothingElse(t *testing.T) {
 	p.AwaitOutputWhile(t, "following", func() { from.do(t, "INCR", "counter") })
 	wantRefusedFinish(t, larder, "databases [1]")
 	other.want(t, ":1\r\n", "DEL", "orders")
+	wantRefusedFinish(t, larder, "databases [1]") // it still has a client
+	other.want(t, "+OK\r\n", "SELECT", "0")
 
 	other.want(t, "+OK\r\n", "CLIENT", "SETNAME", "sentinel-0123abcd-cmd")
 	wantRefusedFinish(t, larder, "SENTINEL REMOVE", "--pause-source")

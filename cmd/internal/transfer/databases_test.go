@@ -431,3 +431,26 @@ func TestSettingsAreConfinedOnASharedTarget(t *testing.T) {
 		t.Errorf("got the rules %q, want %q", bound, want)
 	}
 }
+
+// A drained queue has no keys, but its database is in use.
+func TestEmptyDatabaseInUseMakesATargetShared(t *testing.T) {
+	t.Parallel()
+	for command, want := range map[string]bool{"PING": false, "SELECT 1": true, "DB.CONFIG 1 MAXBYTES 1mb": true, "DB.CONFIG 0 MAXBYTES 1mb": false} {
+		s := lardertest.Start(t)
+		var conns [2]*conn
+		for i := range conns {
+			var err error
+			if conns[i], err = (&Dialer{}).dial(s.Addr()); err != nil {
+				t.Fatal(err)
+			}
+			defer conns[i].Close()
+		}
+		if _, err := conns[0].callStrings(strings.Fields(command)...); err != nil {
+			t.Fatal(err)
+		}
+		scope := SettingsScope{Databases: keyspace.DatabasesOf(0)}
+		if got, err := scope.isShared(conns[1]); got != want || err != nil {
+			t.Errorf("after %s: got %t and error %v, want %t", command, got, err, want)
+		}
+	}
+}

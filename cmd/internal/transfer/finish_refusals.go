@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -33,17 +34,42 @@ func checkPauseScope(all []pausedMaster, stage *psync.Stage) error {
 	if err != nil {
 		return fmt.Errorf("the source: %w; %s", err, pauseAdvice)
 	}
-	others := parseKeyspaceInfo(string(r.text))
-	maps.DeleteFunc(others, func(db int, counts keyCounts) bool {
+	others, err := databasesWithClients(s.conn)
+	if err != nil {
+		return fmt.Errorf("the source: %w; %s", err, pauseAdvice)
+	}
+	for db, counts := range parseKeyspaceInfo(string(r.text)) {
+		others[db] = others[db] || counts.keys > 0
+	}
+	maps.DeleteFunc(others, func(db int, isUsed bool) bool {
 		_, isSelected := selected[db]
-		return isSelected || counts.keys == 0
+		return isSelected || !isUsed
 	})
 	if len(others) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: the pause would also stop the source's databases %v, which have keys and are not imported: "+
+	return fmt.Errorf("%w: the pause would also stop the source's databases %v, which have keys or clients and are not imported: "+
 		"stop the writers of the imported ones yourself and pass --no-pause-source, or pass --pause-source to pause all for good",
 		ErrRefused, slices.Sorted(maps.Keys(others)))
+}
+
+// clientDatabase captures the flags and the database in a line of CLIENT LIST.
+var clientDatabase = regexp.MustCompile(` flags=(\S*) .*?\bdb=(\d+) `)
+
+// databasesWithClients returns the databases that a client has selected or is blocked in. They are in use even without keys, as a
+// drained queue is. Every tool connects to database 0, so only a blocked client counts there.
+func databasesWithClients(c *conn) (map[int]bool, error) {
+	r, err := c.callStrings("CLIENT", "LIST")
+	if _, isRefused := errors.AsType[ServerError](err); err != nil && !isRefused { // a provider may disable the command
+		return nil, fmt.Errorf("CLIENT LIST: %w", err)
+	}
+	used := map[int]bool{}
+	for _, match := range clientDatabase.FindAllStringSubmatch(string(r.text), -1) {
+		if db := atoiOrZero(match[2]); db != 0 || strings.Contains(match[1], "b") {
+			used[db] = true
+		}
+	}
+	return used, nil
 }
 
 // sentinelClient matches the line of CLIENT LIST for the connection on which a Sentinel sends its commands, and captures the host.

@@ -35,7 +35,29 @@ func (s *SettingsScope) isShared(here *conn) (bool, error) {
 			return true, nil
 		}
 	}
-	return strings.Contains(string(r.text), "\nimport_db"), nil
+	if strings.Contains(string(r.text), "\nimport_db") {
+		return true, nil
+	}
+	withClients, err := databasesWithClients(here)
+	if err != nil {
+		return false, err
+	}
+	for db := range keyspace.Databases {
+		if !s.Databases.Has(db) && (withClients[db] || hasOwnSettings(here, db)) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// hasOwnSettings reports whether DB.CONFIG has given a database a limit, a policy or any other setting.
+func hasOwnSettings(here *conn, db int) bool {
+	r, err := here.callStrings("DB.CONFIG", strconv.Itoa(db))
+	if err != nil { // the server has fewer databases; the next command reports a broken connection
+		return false
+	}
+	settings := replyMap(r.list)
+	return len(settings) > 2 || settings["maxbytes"].n != 0 || string(settings["policy"].text) != "default"
 }
 
 // confineUsers binds the source's users to the databases of the import. It omits the default user, on which the target's other

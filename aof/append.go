@@ -44,6 +44,7 @@ type appendResult struct {
 	segment  *segment
 	offset   int64 // in the segment
 	position int64 // log position after the last byte
+	mustSync bool  // the policy was Always
 }
 
 // append writes the finished records in buf with a single write. entries is the number of those records that are
@@ -52,23 +53,16 @@ func (l *Log) append(buf []byte, entries int, how room, acknowledge bool) (appen
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	w, err := l.appendLocked(buf, entries, how)
-	if err == nil && acknowledge && l.mu.policy == Always {
+	if err == nil && acknowledge && w.mustSync {
 		err = l.awaitSyncLocked(w.position)
 	}
 	return w, err
 }
 
-// acknowledgeAfter waits until the log is as durable up to position as the sync policy requires. If that takes a sync,
-// it first calls beforeSync, without the lock.
-func (l *Log) acknowledgeAfter(beforeSync func(), position int64) error {
-	if l.syncsEachAppend.Load() {
-		beforeSync()
-	}
+// awaitSync waits until the log is on stable storage up to position.
+func (l *Log) awaitSync(position int64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mu.policy != Always {
-		return nil
-	}
 	return l.awaitSyncLocked(position)
 }
 
@@ -112,7 +106,7 @@ func (l *Log) appendLocked(buf []byte, entries int, how room) (appendResult, err
 		default:
 		}
 	}
-	w.position = l.mu.written
+	w.position, w.mustSync = l.mu.written, l.mu.policy == Always
 	return w, nil
 }
 

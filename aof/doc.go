@@ -5,7 +5,7 @@
 // # Invariants
 //
 //   - L1 An acknowledged entry has reached stable storage (policy Always) or the operating system (EverySec, No).
-//     Under every policy, the write system call completes before StoreLogs returns.
+//     Under every policy, the write system call completes before StoreLogs or WriteLogs returns.
 //   - L2 An append's records are one write under one lock; syncs are shared. A goroutine that needs a sync and finds none
 //     in flight syncs all writes so far, and the other goroutines wait for it.
 //   - L3 A segment is fully synced before the first record is written to its successor, so only the last segment can

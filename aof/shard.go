@@ -254,26 +254,37 @@ func (s *ShardLog) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Lo
 
 // StoreLogs appends entries, which must directly follow the last entry. On success, all of them are as durable as the
 // sync policy requires. On error, either none was stored or the log has failed.
-func (s *ShardLog) StoreLogs(logs []*raft.Log) error { return s.StoreLogsNotifying(logs, nil) }
+func (s *ShardLog) StoreLogs(logs []*raft.Log) error {
+	_, err := s.appendBatch(logs, true)
+	return err
+}
 
-// StoreLogsNotifying is like StoreLogs. Under the policy Always it also calls beforeSync, if that is not nil, once all
-// entries are written and before it waits for their sync. From then on it fails only if the log fails. Readers do not
-// see the entries yet, and beforeSync must not change the shard's log.
-func (s *ShardLog) StoreLogsNotifying(logs []*raft.Log, beforeSync func()) error {
+// WriteLogs is like StoreLogs, but returns once the entries are written and visible. If the policy requires a sync, the caller
+// must not acknowledge them before it has called finishSync, which fails only if the log does. Otherwise finishSync is nil.
+func (s *ShardLog) WriteLogs(logs []*raft.Log) (finishSync func() error, err error) {
+	w, err := s.appendBatch(logs, false)
+	if err != nil || !w.mustSync {
+		return nil, err
+	}
+	return func() error { return s.log.awaitSync(w.position) }, nil
+}
+
+// appendBatch appends entries, and returns the result of their last write. acknowledge is that of Log.append.
+func (s *ShardLog) appendBatch(logs []*raft.Log, acknowledge bool) (w appendResult, err error) {
 	if len(logs) == 0 {
-		return nil
+		return w, nil
 	}
 	s.write.Lock()
 	defer s.write.Unlock()
 	if err := s.validateBatch(logs); err != nil {
-		return err
+		return w, err
 	}
 	b := pool.Get().(*buffers)
 	defer b.free()
-	if err := s.writeEntries(logs, b, beforeSync); err != nil {
-		return fmt.Errorf("storing entries %d to %d of shard %d: %w", logs[0].Index, logs[len(logs)-1].Index, s.id, err)
+	if w, err = s.writeEntries(logs, b, acknowledge); err != nil {
+		return w, fmt.Errorf("storing entries %d to %d of shard %d: %w", logs[0].Index, logs[len(logs)-1].Index, s.id, err)
 	}
-	return nil
+	return w, nil
 }
 
 // validateBatch checks that the entries are contiguous with the log and with each other, and that none exceeds
@@ -294,9 +305,8 @@ func (s *ShardLog) validateBatch(logs []*raft.Log) error {
 	return nil
 }
 
-// writeEntries appends the batch, in a single write unless it exceeds maxWrite, and makes it visible to readers once
-// it can be acknowledged.
-func (s *ShardLog) writeEntries(logs []*raft.Log, b *buffers, beforeSync func()) error {
+// writeEntries appends the batch, in a single write unless it exceeds maxWrite, and then makes it visible to readers.
+func (s *ShardLog) writeEntries(logs []*raft.Log, b *buffers, acknowledge bool) (w appendResult, err error) {
 	var segments [1]*segment
 	used := segments[:0] // the segment of each write; there is rarely more than one
 	for i := 0; i < len(logs); {
@@ -309,15 +319,12 @@ func (s *ShardLog) writeEntries(logs []*raft.Log, b *buffers, beforeSync func())
 			b.locations = append(b.locations, newLocation(0, int64(start), int64(len(b.bytes)-start)))
 			i++
 		}
-		w, err := s.log.append(b.bytes, len(b.locations)-from, waitForRoom, i == len(logs) && beforeSync == nil)
-		if err == nil && i == len(logs) && beforeSync != nil {
-			err = s.log.acknowledgeAfter(beforeSync, w.position)
-		}
+		w, err = s.log.append(b.bytes, len(b.locations)-from, waitForRoom, acknowledge && i == len(logs))
 		if err != nil {
 			if from > 0 {
 				err = s.rollBackBatch(logs[0].Index, b.locations[:from], used, err)
 			}
-			return err
+			return w, err
 		}
 		for j := range b.locations[from:] {
 			p := &b.locations[from+j]
@@ -327,7 +334,7 @@ func (s *ShardLog) writeEntries(logs []*raft.Log, b *buffers, beforeSync func())
 		used = append(used, w.segment)
 	}
 	s.publish(logs[0].Index, b.locations, used)
-	return nil
+	return w, nil
 }
 
 // rollBackBatch appends a truncate record for the written part of a batch whose remainder failed, so that a restart

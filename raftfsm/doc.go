@@ -19,7 +19,8 @@
 // A batch takes this path:
 //
 //	event loop      Propose: stamp the entry, register the batch under its number, raft.Apply
-//	raft, main      logStore.StoreLogs: start prefetching the entry's keys, write, send to the voters, sync
+//	raft, main      logStore.StoreLogs: start prefetching the entry's keys, write, start the sync
+//	raft, follower  pipeline.AppendEntries: send the entry; its acknowledgement waits for that sync
 //	raft, FSM       fsm.ApplyBatch: take the batch from the registry; Engine.Apply writes the replies
 //	raft, FSM       Proposal.Done: return the batch to the event loop
 //
@@ -58,6 +59,8 @@
 //	read_client.go        run; one for the current leader
 //	read_server.go        run and its two workers; serve, for each link
 //	read_link.go          a reader and a writer, for each link
+//	log_sync.go           one for the leader's sync
+//	net_pipeline.go       relayRequests, acceptPipelines; servePipeline, for each pipeline of a leader
 //	net_sentry.go         receiveLoop; one for each response that is amended
 //	follower_pipeline.go  relayResponses, for each pipeline
 //

@@ -26,7 +26,7 @@ import (
 //
 // When an acknowledgement counts (acknowledged):
 //
-//  1. Not before the leader has stored the entries itself (follower_early.go).
+//  1. Not before the leader has synced the entries itself (log_sync.go).
 //  2. Only in the term of its request. Raft also sees a response with another term, and steps down if it is higher.
 //  3. For the leader's reads at once, as of the time at which the request was sent, if the follower is a voter
 //     (leader_proof.go). The leader's lease is renewed only by heartbeats, whose responses promise not to vote
@@ -57,16 +57,14 @@ type sendPath uint8
 const (
 	pathPlain     sendPath = iota // Raft sends a heartbeat or entries, and waits for the response (follower_request.go)
 	pathPipelined                 // Raft sends entries without waiting (follower_pipeline.go)
-	pathEarly                     // the leader sends entries on the pipeline during its own sync (follower_early.go)
 	pathProbe                     // the confirmer sends a heartbeat for waiting reads (leader_proof.go)
 )
 
 // exchange is one request on its way to a follower and back.
 type exchange struct {
-	path         sendPath
-	request      *raft.AppendEntriesRequest // outgoing may change or replace it
-	pipeline     *pipeline                  // for pathPipelined and pathEarly
-	leaderStored <-chan struct{}            // for pathEarly; closed once the leader has stored the entries
+	path     sendPath
+	request  *raft.AppendEntriesRequest // outgoing may change or replace it
+	pipeline *pipeline                  // for pathPipelined
 
 	// These fields are set by outgoing.
 	sentAt      time.Duration // by Options.Uptime
@@ -109,25 +107,21 @@ func (f *follower) prepareHeartbeat(x *exchange) (send bool) {
 		return false
 	}
 	if !s.leader.owesRollback(q.Term) {
-		lastIndex := max(s.leader.storedIndex(), s.lastEarlyIndex(q.Term))
-		x.request = withAnnouncement(withProgress(q, leaderProgress{lastIndex, matchIndex}), s.leader.announcement())
+		reported := leaderProgress{s.leader.storedIndex(), matchIndex}
+		x.request = withAnnouncement(withProgress(q, reported), s.leader.announcement())
 	}
 	return true
 }
 
 // acknowledged takes the result of a request that was sent, and returns when Raft may see it. If it returns an error,
-// Raft must not count the response. That error is sendErr, or errStopped if stop is closed first.
+// Raft must not count the response. That error is sendErr, the log's, or errStopped if stop is closed first.
 func (f *follower) acknowledged(x *exchange, a *raft.AppendEntriesResponse, sendErr error, stop <-chan struct{}) error {
 	s, q := f.set, x.request
-	if x.leaderStored != nil {
-		select {
-		case <-x.leaderStored:
-		case <-stop:
-			return errStopped
-		}
-	}
 	if sendErr != nil {
 		return sendErr
+	}
+	if err := s.leaderSync.await(lastIndexOf(q), stop); err != nil {
+		return err
 	}
 	if a.Term == q.Term {
 		f.recordResponse(x, a)

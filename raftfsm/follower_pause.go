@@ -114,8 +114,6 @@ func (g *Group) pausePipeline(ctx context.Context, p *pipeline, q *raft.AppendEn
 	case len(q.Entries) == 0 && q.LeaderCommitIndex == q.PrevLogEntry:
 		g.awaitEntries(ctx, p, q.PrevLogEntry)
 	case g.mayAccumulate(p.follower, q):
-		p.pausing.Store(true)
-		defer p.pausing.Store(false)
 		g.accumulateEntries(p.follower, q, p.wake)
 	}
 }
@@ -134,7 +132,7 @@ func (g *Group) accumulateEntries(f *follower, q *raft.AppendEntriesRequest, wak
 			appended = nil
 			timer.Reset(min(pauseStep, end-g.Uptime()))
 		case <-timer.C:
-			stored, left := g.storedIndex(), end-g.Uptime()
+			stored, left := g.LastIndex(), end-g.Uptime()
 			if appended != nil || left <= 0 || stored >= sent+fullBatchEntries || !g.confirmer.isOnQuorum(q.Term, stored) {
 				return
 			}

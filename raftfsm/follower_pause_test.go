@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -145,14 +144,13 @@ func TestStallDelaysOneWriteByAPauseStep(t *testing.T) {
 	}
 }
 
-// TestWriteEndsThePauseOfAnIdleGroup proposes an entry that is too large to be sent early.
 func TestWriteEndsThePauseOfAnIdleGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, voters := diskVoters(t, fastSync, fastSync, fastSync)
 		for idle := time.Second; idle < 2*time.Second; idle += 130 * time.Millisecond {
 			time.Sleep(idle)
-			if took := voters[0].timeWrite(t, strings.Repeat("x", 2*maxEarlyBytes)); took != 2*fastSync {
-				t.Errorf("after %v: the write took %v, want %v", idle, took, 2*fastSync)
+			if took := voters[0].timeWrite(t, "after a pause"); took != fastSync {
+				t.Errorf("after %v: the write took %v, want %v", idle, took, fastSync)
 			}
 		}
 	})

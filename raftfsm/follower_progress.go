@@ -14,8 +14,7 @@ const (
 	// stateProbe: Raft sends one request at a time, until it has found the end of the follower's log and a pipeline has
 	// delivered entries. After a failure it waits until the follower responds again.
 	stateProbe followerState = iota
-	// statePipeline: requests do not wait for earlier responses. Only in this state are entries sent early, or paused for
-	// a spare voter.
+	// statePipeline: requests do not wait for earlier responses. Only in this state are entries paused for a spare voter.
 	statePipeline
 	// stateSnapshot: the follower needs entries that the log no longer has, and is being sent a checkpoint.
 	stateSnapshot
@@ -112,9 +111,6 @@ func (p progress) isRecovering() bool {
 	state := p.state()
 	return state == stateSnapshot || state == stateCatchUp
 }
-
-// takesEarlyEntries reports whether the follower is a voter with a working pipeline.
-func (p progress) takesEarlyEntries() bool { return p.state() == statePipeline && p.role != roleNone }
 
 // skipHeartbeat reports whether a heartbeat is unnecessary, because a request sent at ackedSince or later was acknowledged.
 // It counts the skipped ones.

@@ -22,6 +22,7 @@ type followerSet struct {
 	readServer *readServer     // nil without Options.Reads
 	stop       <-chan struct{} // closed when the transport is
 
+	leaderSync   leaderSync
 	skipWindow   time.Duration // Timeouts.Beat
 	acknowledged chan struct{} // gets a signal after each acknowledgement
 
@@ -31,8 +32,6 @@ type followerSet struct {
 
 	mu struct {
 		lock.Leaf
-		earlyIndex, earlyTerm uint64 // of the last entry that may have been sent early
-
 		lastAppended uint64        // the last index of Raft's latest append, which may be in progress or have failed
 		appended     chan struct{} // if not nil, it is closed at the next append
 	}
@@ -42,7 +41,7 @@ type followerSet struct {
 type leaderState interface {
 	// latestConfiguration returns the latest configuration, committed or not. It takes no lock.
 	latestConfiguration() raft.Configuration
-	// storedIndex returns the last index that Raft has stored.
+	// storedIndex returns the last index that Raft has stored, even if its sync has not ended.
 	storedIndex() uint64
 	stepsAside() bool
 	announceable(commit uint64) uint64

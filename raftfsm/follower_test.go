@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/raftfsm/reads"
 )
 
-var allPaths = []sendPath{pathPlain, pathPipelined, pathEarly, pathProbe}
+var allPaths = []sendPath{pathPlain, pathPipelined, pathProbe}
 
 // entryRequest returns a request of term 3 with entry 11, and a commit index of 10.
 func entryRequest() *raft.AppendEntriesRequest {

@@ -119,7 +119,7 @@ func Open(o Options) (*Group, error) {
 	g.followers = newFollowerSet(g)
 	g.confirmer = newConfirmer(g)
 	g.followers.confirmer = g.confirmer
-	g.stable = fencedStable{fatalStable{timedStable{o.Stable, o.Disk}, o.Fatal}, &g.sentry.fence}
+	g.stable = fencedStable{fatalStable{timedStable{o.Stable, o.Disk}, o.Fatal}, &g.sentry.fence, &g.followers.leaderSync}
 	g.lossGuard = newLossGuard(g, &g.sentry.fence)
 	storedPromise, err := g.setUpLeases()
 	if err == nil && o.Repair != nil {
@@ -227,6 +227,7 @@ func (g *Group) close(ctx context.Context) error {
 	if e := stopped.Error(); e != nil {
 		err = errors.Join(err, fmt.Errorf("shard %d: stop Raft: %w", g.opts.Group, e))
 	}
+	_ = g.followers.leaderSync.awaitAll() // the log itself reports a failure
 	g.confirmer.wait()
 	close(g.stop)
 	g.failRemaining(fmt.Errorf("%w: %w", ErrIndeterminate, ErrClosed))

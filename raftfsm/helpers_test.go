@@ -340,7 +340,7 @@ func (m *memoryLog) StoreLogs(logs []*raft.Log) error {
 	return m.InmemStore.StoreLogs(copies)
 }
 
-func (m *memoryLog) StoreLogsNotifying(logs []*raft.Log, _ func()) error { return m.StoreLogs(logs) }
+func (m *memoryLog) WriteLogs(logs []*raft.Log) (func() error, error) { return nil, m.StoreLogs(logs) }
 
 func (m *memoryLog) GetHead(index uint64, l *raft.Log) error { return m.GetLog(index, l) }
 

@@ -28,8 +28,6 @@ type logStore struct {
 	logger           *slog.Logger
 	pacer            *applyPacer                       // nil if applying is not throttled
 	followerDiskFull func() bool                       // reports that the disk is full and this replica does not lead; may be nil
-	appendLogs       func([]*raft.Log) error           // appends entries for Raft; if nil, Log.StoreLogs is used
-	onStored         func(commands int)                // called after commands are stored; may be nil
 	summarize        func(...*raft.Log)                // called for the entries that Raft scans at its start, and for those stored; may be nil
 	onConfigRejected func()                            // called when a configuration entry could not be stored
 	checkReports     func([]*raft.Log) error           // validates reports of direct entries
@@ -37,6 +35,10 @@ type logStore struct {
 	truncatePrefix   func(below, durable uint64) error // truncates below a checkpoint; if nil, Log.CutBelow is used
 	unreadableIndex  atomic.Uint64                     // the last entry that load could not read
 	termUnknown      atomic.Bool                       // Raft has seen a placeholder without a term, and may mistake it for a conflict
+
+	appendLogs func([]*raft.Log) (finishSync func() error, err error) // Group.appendForRaft
+	onDurable  func([]*raft.Log)                                      // Group.noteDurable
+	leaderSync *leaderSync
 
 	damage           *damageState            // may be nil
 	awaitsRedelivery func(index uint64) bool // fsm.awaitsRedelivery; may be nil
@@ -54,10 +56,17 @@ func newLogStore(o *Options) (*logStore, error) {
 	}
 	s := &logStore{Log: o.Log, engine: o.Engine, lastAtOpen: last, disk: o.Disk, sync: o.Sync, fatal: o.Fatal,
 		logger: o.Logger.With("shard", o.Group)}
+	s.standAlone()
 	checkpoint, _, _, _, _ := o.Engine.Durable()
 	s.verdicts.init(o.Log, checkpoint)
 	s.readAhead.lastAtOpen = last
 	return s, nil
+}
+
+// standAlone makes the store work without a Group, which replaces these fields.
+func (s *logStore) standAlone() {
+	s.appendLogs = func(logs []*raft.Log) (func() error, error) { return nil, s.Log.StoreLogs(logs) }
+	s.onDurable, s.leaderSync = func([]*raft.Log) {}, new(leaderSync)
 }
 
 // FirstIndex always returns 0. Raft uses the first index for compaction, where DeleteRange does not need it, and to
@@ -73,55 +82,68 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 // StoreLogs appends entries and starts prefetching their keys, so that the disk reads needed to apply them overlap with
 // the sync and with replication. Configuration entries are synced under every appendfsync policy, because a replica
 // that lost one could believe that it is the only voter. So are verdicts, whose scripts could end differently. On a full disk a follower rejects commands, to save the
-// remaining space for Raft's own entries. A failure right after a suffix was deleted is fatal.
+// remaining space for Raft's own entries. A failure right after a suffix was deleted is fatal. A leader's sync may outlast the call
+// (log_sync.go).
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if slices.ContainsFunc(logs, isReport) { // the entries are in the log already
 		return s.checkReports(logs)
 	}
+	if len(logs) == 0 {
+		return nil
+	}
+	if err := s.leaderSync.awaitAll(); err != nil { // S3
+		return err
+	}
 	enforceBoundTerms(logs)
 	convertVerdicts(logs)
-	bytes, configuration, commands := 0, false, 0
-	for _, l := range logs {
-		bytes += len(l.Data)
-		configuration = configuration || l.Type == raft.LogConfiguration
-		if l.Type == raft.LogCommand {
-			commands++
-		}
-	}
-	if commands > 0 && !s.suffixDeleted && s.followerDiskFull != nil && s.followerDiskFull() {
+	if !s.suffixDeleted && s.followerDiskFull != nil && s.followerDiskFull() && countCommands(logs) > 0 {
 		return fmt.Errorf("%w: the disk is full", aof.ErrNoRoom)
 	}
 	for _, l := range logs {
 		s.prefetchKeys(l)
 	}
-	appendLogs := s.appendLogs
-	if appendLogs == nil {
-		appendLogs = s.Log.StoreLogs
-	}
-	write := s.disk.Begin(diskwatch.Append, int64(bytes))
-	err := appendLogs(logs)
+	write := s.disk.Begin(diskwatch.Append, int64(totalEntryBytes(logs)))
+	finishSync, err := s.appendLogs(logs)
+	configuration := slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 	if err == nil && (configuration || slices.ContainsFunc(logs, isVerdict)) {
 		err = s.sync()
 	}
-	write.End()
-	if err != nil && s.suffixDeleted {
+	if finishSync == nil {
+		write.End()
+	}
+	if err != nil {
+		s.handleStoreError(err, configuration)
+		return err
+	}
+	s.suffixDeleted = false
+	s.cache.add(logs)
+	s.verdicts.add(logs...)
+	if s.summarize != nil {
+		s.summarize(logs...)
+	}
+	if finishSync == nil {
+		s.onDurable(logs)
+		return nil
+	}
+	s.leaderSync.start(logs[0].Index, func() error {
+		err := finishSync()
+		write.End()
+		if err == nil {
+			s.onDurable(logs) // S2
+		}
+		return err
+	})
+	return nil
+}
+
+// handleStoreError is called if entries could not be stored. configuration is set if one of them is a configuration.
+func (s *logStore) handleStoreError(err error, configuration bool) {
+	if s.suffixDeleted {
 		s.fatal(fmt.Errorf("conflicting log entries were deleted, but their replacements cannot be stored: %w", err))
 	}
-	s.suffixDeleted = s.suffixDeleted && err != nil
-	switch {
-	case err == nil:
-		s.cache.add(logs)
-		s.verdicts.add(logs...)
-		if s.summarize != nil {
-			s.summarize(logs...)
-		}
-		if s.onStored != nil && commands > 0 {
-			s.onStored(commands)
-		}
-	case configuration && s.onConfigRejected != nil:
+	if configuration && s.onConfigRejected != nil {
 		s.onConfigRejected()
 	}
-	return err
 }
 
 // storeDirect appends the commands of a direct round, and starts prefetching their keys.

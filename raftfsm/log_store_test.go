@@ -47,6 +47,7 @@ func brokenStore(t *testing.T) (s *logStore, l *brokenLog, fatal *error) {
 	e.applied = 15
 	s = &logStore{Log: l, engine: e, logger: slog.New(slog.DiscardHandler),
 		sync: func() error { return nil }, fatal: func(err error) { *fatal = err }}
+	s.standAlone()
 	s.readAhead.running.Store(true)
 	return s, l, fatal
 }

@@ -114,7 +114,7 @@ func newTestSentry(t *testing.T) (*sentry, *hookTransport) {
 			t.Error(err)
 		}
 	})
-	stable := fencedStable{NewMemoryStable().Group(7), &s.fence}
+	stable := fencedStable{NewMemoryStable().Group(7), &s.fence, new(leaderSync)}
 	if err := stable.SetUint64(keyCurrentTerm, 5); err != nil {
 		t.Fatal(err)
 	}
@@ -250,7 +250,7 @@ func TestOnlyCurrentTermHeartbeatsUseFastPath(t *testing.T) {
 // handled. Raft would otherwise reset the term to 5 after voting in term 6.
 func TestTermCannotChangeDuringFastPathHeartbeat(t *testing.T) {
 	s, p := newTestSentry(t)
-	stable := fencedStable{NewMemoryStable().Group(7), &s.fence}
+	stable := fencedStable{NewMemoryStable().Group(7), &s.fence, new(leaderSync)}
 	under, proceed := make(chan struct{}), make(chan struct{})
 	var order []string
 	s.SetHeartbeatHandler(func(rpc raft.RPC) {
@@ -295,7 +295,7 @@ func TestTermFenceAdoptsStoredTermOnRaftStart(t *testing.T) {
 	if err := disk.SetUint64(keyCurrentTerm, 8); err != nil { // while Raft was stopped
 		t.Fatal(err)
 	}
-	if _, err := (fencedStable{disk, &s.fence}).GetUint64(keyCurrentTerm); err != nil {
+	if _, err := (fencedStable{disk, &s.fence, new(leaderSync)}).GetUint64(keyCurrentTerm); err != nil {
 		t.Fatal(err)
 	}
 	if !s.fence.runInTerm(8, func() {}) || s.fence.runInTerm(5, func() {}) {

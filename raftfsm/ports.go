@@ -86,8 +86,8 @@ type Log interface {
 	// never exceeds index.
 	Behind(index uint64, bytes int64) uint64
 
-	// StoreLogsNotifying is StoreLogs, and calls beforeSync when the entries are written and only their sync remains.
-	StoreLogsNotifying(logs []*raft.Log, beforeSync func()) error
+	// WriteLogs is StoreLogs, except that it leaves the sync, if one is needed, to finishSync.
+	WriteLogs(logs []*raft.Log) (finishSync func() error, err error)
 	// GetHead reads an entry without the data of a command.
 	GetHead(index uint64, l *raft.Log) error
 	// GetSmallLog is GetLog, but skips the data of a command above maxSize.

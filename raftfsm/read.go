@@ -94,7 +94,7 @@ func (g *Group) attachSummary(i *instance) {
 }
 
 // summarize adds entries of the instance's log to its summary. Their keys are decoded only while a lease may be in use,
-// or during a stall. A leader also releases the entries, which it has just stored.
+// or during a stall.
 func (g *Group) summarize(i *instance, logs ...*raft.Log) {
 	running := g.running.Load() == i
 	applied := g.opts.Engine.AppliedIndex()
@@ -108,7 +108,6 @@ func (g *Group) summarize(i *instance, logs ...*raft.Log) {
 		i.summary.Append(e, applied)
 	}
 	if running {
-		g.readServer.release(logs)
 		g.readClient.advance()
 	}
 }

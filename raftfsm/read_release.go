@@ -73,7 +73,7 @@ func (s *readServer) subscribe(f *linkedFollower) {
 	s.subscribedUntil.Store(int64(until))
 }
 
-// release is called on Raft's main goroutine once it has stored entries. If they have forwarded calls, it releases them to the
+// release is called once entries are durable, and before the next ones are appended. If they have forwarded calls, it releases them to the
 // voters that have subscribed, and to those that have readers, whose read indexes now include the entries.
 func (s *readServer) release(logs []*raft.Log) {
 	g, last := s.group, logs[len(logs)-1]

@@ -85,7 +85,7 @@ func TestReleaseWaitsForBothSyncs(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			disks := map[*node]*diskVoter{}
 			_, leader, followers := readingVoters(t, false, withDisk(t, disks), slowAsLeader)
-			leader.mustCommit("first") // the next entry is sent early
+			leader.mustCommit("first")
 			slow := followers[0]
 			if slowLeader {
 				slow = leader
@@ -93,7 +93,7 @@ func TestReleaseWaitsForBothSyncs(t *testing.T) {
 			disks[slow].syncTime.Store(int64(syncTime))
 			write := followers[0].forward(leader, "x")
 			if slowLeader && !disks[followers[0]].hasSynced(t, "x") {
-				t.Error("the entry has not been sent early")
+				t.Error("the entry has not been sent during the leader's sync")
 			}
 			if followers[0].hasApplied("x") {
 				t.Errorf("the follower has applied the entry while %s was syncing it", slow.opts.ID)

@@ -265,6 +265,7 @@ func TestStoreLogsPrefetchesBeforeWriting(t *testing.T) {
 	e.onPrefetch = func(entry []byte) { e.events.add("prefetch " + string(entry)) }
 	s := &logStore{Log: log, engine: e,
 		sync: func() error { e.events.add("sync"); return nil }}
+	s.standAlone()
 	logs := []*raft.Log{
 		{Index: 1, Data: []byte("a")},
 		{Index: 2, Type: raft.LogNoop},

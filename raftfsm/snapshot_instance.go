@@ -56,8 +56,9 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 		running := g.running.Load()
 		return g.health.isDiskFull() && running != nil && running.raft.State() != raft.Leader
 	}
-	store.onStored = g.gate.noteStored
-	store.appendLogs = func(logs []*raft.Log) error { return g.appendAndSend(i, logs) }
+	store.appendLogs = func(logs []*raft.Log) (func() error, error) { return g.appendForRaft(i, logs) }
+	store.onDurable = func(logs []*raft.Log) { g.noteDurable(i, logs) }
+	store.leaderSync = &g.followers.leaderSync
 	store.checkReports = func(logs []*raft.Log) error { return i.direct.Load().checkReports(logs) }
 	store.onConfigRejected = func() { g.onConfigRejected(i) }
 	i.context, i.cancel = context.WithCancel(context.Background())

@@ -56,14 +56,26 @@ type timedLog struct {
 	sync *waits.Stopwatch
 }
 
-func (l timedLog) StoreLogs(logs []*raft.Log) error { return l.StoreLogsNotifying(logs, nil) }
-
-func (l timedLog) StoreLogsNotifying(logs []*raft.Log, beforeSync func()) error {
+func (l timedLog) StoreLogs(logs []*raft.Log) error {
 	l.sync.Start(process.Uptime())
-	err := l.ShardLog.StoreLogsNotifying(logs, beforeSync)
-	l.sync.Stop(process.Uptime())
-	return err
+	defer l.stop()
+	return l.ShardLog.StoreLogs(logs)
 }
+
+func (l timedLog) WriteLogs(logs []*raft.Log) (finishSync func() error, err error) {
+	l.sync.Start(process.Uptime())
+	untimed, err := l.ShardLog.WriteLogs(logs)
+	if untimed == nil {
+		l.stop()
+		return nil, err
+	}
+	return func() error {
+		defer l.stop()
+		return untimed()
+	}, nil
+}
+
+func (l timedLog) stop() { l.sync.Stop(process.Uptime()) }
 
 // timedEngine times the application of entries.
 type timedEngine struct {

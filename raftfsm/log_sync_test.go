@@ -142,8 +142,8 @@ func TestLeaderSyncOverlapsFollowerSyncs(t *testing.T) {
 			synctest.Wait()
 		}
 		time.Sleep(20 * time.Millisecond)
-		if took := voters[0].timeWrite(t, strings.Repeat("x", maxEarlyBytes)); took != 2*sync {
-			t.Errorf("a large write took %v, want %v", took, 2*sync)
+		if took := voters[0].timeWrite(t, strings.Repeat("x", 32<<10)); took != sync {
+			t.Errorf("a large write took %v, want %v", took, sync)
 		}
 	})
 }
@@ -186,6 +186,9 @@ func TestEntryUnsyncedOnLeaderIsCommittedBySuccessor(t *testing.T) {
 				t.Errorf("voter %d: synced %v, applied %q", i, got, v.engine.commands())
 			}
 		}
+		if got := leader.group.LastIndex(); got != last { // which a follower must have for a transfer
+			t.Errorf("LastIndex is %d during the sync, want %d", got, last)
+		}
 		if got, want := *leader.transport.progress.Load(), (leaderProgress{last + 1, last}); got != want {
 			t.Errorf("heartbeats report %+v, want %+v", got, want)
 		}
@@ -215,7 +218,7 @@ func TestEntryWithoutRoomReachesNoFollower(t *testing.T) {
 	})
 }
 
-func TestReplicationResumesAfterAFailedEarlyRequest(t *testing.T) {
+func TestReplicationResumesAfterAFailedPipelinedRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net, voters := diskVoters(t, 0, 0, 0)
 		net.isolate(raft.ServerAddress(voters[1].opts.ID))
@@ -223,4 +226,35 @@ func TestReplicationResumesAfterAFailedEarlyRequest(t *testing.T) {
 		net.heal()
 		eventually(t, "the follower catches up", voters[1].stateIs("first", "missed"))
 	})
+}
+
+// TestFormerLeaderEntersNoTermDuringItsSync checks rule S3. In the next term, Raft would acknowledge the entry without storing it again.
+func TestFormerLeaderEntersNoTermDuringItsSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, voters := diskVoters(t, 0, 0, 0)
+		leader, term := voters[0], voters[0].group.Term()
+		release := leader.stall.begin()
+		defer release()
+		leader.propose("unsynced")
+		time.Sleep(defaultHeartbeat)
+		eventuallyCommits(t, []*node{voters[1].node, voters[2].node}, "next")
+		time.Sleep(time.Second)
+		if got := leader.group.sentry.fence.term.Load(); got != term {
+			t.Errorf("the former leader has stored term %d during its sync in term %d", got, term)
+		}
+		release()
+		eventually(t, "it catches up", leader.stateIs("first", "unsynced", "next"))
+	})
+}
+
+func TestFailedSyncOfTheLeaderCountsNoAcknowledgement(t *testing.T) {
+	c := newTestConfirmer(t, voter("self"), voter("a"))
+	c.followers.leaderSync.start(11, func() error { return aof.ErrDead })
+	for _, path := range allPaths {
+		x := exchange{path: path, request: entryRequest()}
+		err := c.followers.get("a").acknowledged(&x, &raft.AppendEntriesResponse{Term: 3, Success: true}, nil, nil)
+		if match := c.followers.get("a").progress().matchIndex; !errors.Is(err, aof.ErrDead) || match != 0 {
+			t.Errorf("path %d: got %v and the match index %d", path, err, match)
+		}
+	}
 }

@@ -49,6 +49,11 @@ type Network struct {
 	resolve func(raft.ServerID) raft.ServerAddress
 	address raft.ServerAddress
 	stream  *streamLayer
+	timeout time.Duration
+
+	pipelines  net.Listener  // see net_pipeline.go
+	requests   chan raft.RPC // see Consumer
+	goroutines sync.WaitGroup
 }
 
 var (
@@ -76,12 +81,18 @@ func NewNetwork(o NetworkOptions) *Network {
 		Timeout: o.Timeout,
 		Logger:  newRaftLogger(o.Logger.With("shard", o.Group)),
 	}
-	return &Network{
+	n := &Network{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(config),
 		resolve:          o.Resolve,
 		address:          o.Address,
 		stream:           s,
+		timeout:          o.Timeout,
+		pipelines:        o.Endpoint.Serve(peer.Service{Kind: peer.Entries, Group: service.Group}),
+		requests:         make(chan raft.RPC),
 	}
+	n.goroutines.Go(n.relayRequests)
+	n.goroutines.Go(n.acceptPipelines)
+	return n
 }
 
 // LocalAddr returns this node's advertised address, which may differ from its listen address.
@@ -94,9 +105,10 @@ func (n *Network) EncodePeer(_ raft.ServerID, a raft.ServerAddress) []byte { ret
 // Close fails the RPCs in flight, closes all connections and waits for the transport to release them.
 // NetworkTransport.Close alone would leave pooled and inbound connections open.
 func (n *Network) Close() error {
-	err := n.NetworkTransport.Close()
+	err := errors.Join(n.NetworkTransport.Close(), n.pipelines.Close())
 	n.CloseStreams()
 	n.stream.closeConns()
+	n.goroutines.Wait()
 	return err
 }
 
@@ -134,10 +146,6 @@ func (n *Network) addressOf(id raft.ServerID, configured raft.ServerAddress) raf
 // NetworkTransport, which dials by address alone.
 func (n *Network) AppendEntries(id raft.ServerID, at raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
 	return n.NetworkTransport.AppendEntries(id, n.addressOf(id, at), q, a)
-}
-
-func (n *Network) AppendEntriesPipeline(id raft.ServerID, at raft.ServerAddress) (raft.AppendPipeline, error) {
-	return n.NetworkTransport.AppendEntriesPipeline(id, n.addressOf(id, at))
 }
 
 func (n *Network) RequestVote(id raft.ServerID, at raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
@@ -231,8 +239,10 @@ func (s *streamLayer) isConnectedLocked(id raft.ServerID) bool {
 }
 
 // Accept returns the next connection.
-func (s *streamLayer) Accept() (net.Conn, error) {
-	c, err := s.Listener.Accept()
+func (s *streamLayer) Accept() (net.Conn, error) { return s.acceptFrom(s.Listener) }
+
+func (s *streamLayer) acceptFrom(l net.Listener) (net.Conn, error) {
+	c, err := l.Accept()
 	if err != nil {
 		return nil, err
 	}
@@ -241,9 +251,13 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 
 // Dial connects to the same group of another node.
 func (s *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	return s.dial(to, timeout, s.service)
+}
+
+func (s *streamLayer) dial(to raft.ServerAddress, timeout time.Duration, service peer.Service) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
-	c, err := dialReplica(ctx, s.endpoint, to, s.service)
+	c, err := dialReplica(ctx, s.endpoint, to, service)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ type Conn struct {
 	net.Conn          // beneath TLS and compression: for deadlines, addresses and closing, but not for data
 	raw      net.Conn // the key in Endpoint.mu.conns
 	endpoint *Endpoint
+	service  Service
 	node     string
 	presence string
 	reader   io.Reader
@@ -30,6 +31,9 @@ func (c *Conn) Write(b []byte) (n int, err error) {
 	defer func() { <-c.writing }()
 	return c.writer.Write(b)
 }
+
+// Service returns the purpose of the connection.
+func (c *Conn) Service() Service { return c.service }
 
 // RemoteNode returns the ID of the node at the other end.
 func (c *Conn) RemoteNode() string { return c.node }

@@ -133,7 +133,7 @@ func (e *Endpoint) newConn(raw net.Conn, c channel, self, peer statement, s Serv
 	if s.isReplication() {
 		wire = countedConn{wire, &e.traffic}
 	}
-	conn := &Conn{Conn: c.socket, raw: raw, endpoint: e, node: peer.node, presence: peer.presence,
+	conn := &Conn{Conn: c.socket, raw: raw, endpoint: e, service: s, node: peer.node, presence: peer.presence,
 		reader: wire, writer: wire, writing: make(chan struct{}, 1)}
 	if s.isCompressible() && self.compression.allows(peer.compression) && peer.compression.allows(self.compression) {
 		conn.reader, conn.writer = newFrameReader(wire), newFrameWriter(wire, &e.encoders)

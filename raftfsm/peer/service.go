@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/internal/lock"
 )
 
-// Service identifies the purpose of a connection: a kind and, for Raft, Snapshot and Reads, a Raft group.
+// Service identifies the purpose of a connection: a kind and, for Raft, Entries, Snapshot and Reads, a Raft group.
 type Service struct {
 	Kind  byte
 	Group uint32
@@ -16,6 +16,7 @@ type Service struct {
 // The kinds of services.
 const (
 	Raft     byte = 'r' // Raft messages of one group
+	Entries  byte = 'e' // a pipeline of one group's entries
 	Snapshot byte = 's' // snapshot transfers of one group
 	Reads    byte = 'i' // read indexes and leases of one group
 	Forward  byte = 'f' // one session of the node itself, or of its console
@@ -24,10 +25,15 @@ const (
 	Control  byte = 'c' // cluster management requests; the only kind open to non-members
 )
 
+// FirstLink is the Link of the dialer's first event loop. Those of its other loops have group 0.
+var FirstLink = Service{Kind: Link, Group: 1}
+
 func (s Service) String() string {
 	switch s.Kind {
 	case Raft:
 		return fmt.Sprintf("raft of group %d", s.Group)
+	case Entries:
+		return fmt.Sprintf("entries of group %d", s.Group)
 	case Snapshot:
 		return fmt.Sprintf("snapshots of group %d", s.Group)
 	case Reads:

@@ -29,7 +29,8 @@ func changesFiles(r *syscall.PtraceRegs) bool {
 	case syscall.SYS_WRITE:
 		return r.Rdi > 2
 	case syscall.SYS_PWRITE64, syscall.SYS_FSYNC, syscall.SYS_FDATASYNC, syscall.SYS_FTRUNCATE, syscall.SYS_FALLOCATE, syscall.SYS_MKDIRAT,
-		syscall.SYS_RENAME, syscall.SYS_RENAMEAT, renameat2, syscall.SYS_UNLINK, syscall.SYS_UNLINKAT, syscall.SYS_LINKAT:
+		syscall.SYS_RENAME, syscall.SYS_RENAMEAT, renameat2, syscall.SYS_UNLINK, syscall.SYS_UNLINKAT, syscall.SYS_LINKAT,
+		syscall.SYS_IO_SUBMIT:
 		return true
 	}
 	return false

@@ -12,143 +12,148 @@ import (
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
-// A command on a replicated shard passes through several goroutines on the leader and the followers: an event loop,
-// Raft, the log and the peer connections. With idle CPUs, each handoff wakes a thread, which costs more than the work
-// itself. A node with replicated shards therefore limits its event loops and GOMAXPROCS to half of its CPUs unless
-// those are saturated. The kernel can use the rest for network and disk I/O.
+// A request passes through several goroutines: an event loop, Raft, the log and the links. With idle Ps, each handoff wakes a
+// thread, which costs more than the work itself. A node therefore uses only as many Ps and event loops as its load needs. Their
+// number doubles after each sample in which they were busy, and falls once fewer would have sufficed for two seconds.
 //
-// A leader uses all CPUs while slots or replicas are moving. Moves do much file I/O, and a goroutine blocked on a file
-// holds its P for up to 10 ms, until the runtime's monitor retakes it. Without a spare P, clients wait too. A node that
-// leads no shard keeps the limit: it delays clients only as one of several voters, and would otherwise take CPU time
-// from other programs. All CPUs are also used while log syncs are slow, because these delay reads in the same way, and for
-// a while after a long script or command, which occupies one P. If that is the only one, the limit is lifted without waiting for a sample.
-//
-// Any node gets a spare P (package cpus) while it does background work. One that uses all of its CPUs gets another while the log
-// syncs for much of the time. Under a CPU quota, they never raise GOMAXPROCS above its initial value.
+// Some work occupies a P without pause: a long command, or a call that blocks on a file, until the runtime's monitor notices.
+// While there is such work, the node has a P for each event loop that it may use, and a spare one.
 const (
 	cpuSampleInterval = 100 * time.Millisecond
-	busyUtilization   = 0.95 // utilization of the reduced CPU count above which it is too low
-	quietUtilization  = 0.9  // utilization of the reduced CPU count below which it suffices
-	busySamples       = 3    // consecutive busy samples before the limit is lifted
-	quietSamples      = 20   // consecutive quiet samples before the limit is applied
+	busyUtilization   = 0.85 // of the CPUs in use, from which they are too few
+	quietUtilization  = 0.8  // of fewer CPUs, below which they suffice
+	quietSamples      = 20   // how long CPUs and Ps stay after they were last needed
 
-	longScriptPolls = 50 // polls of scripts between two samples from which they count as long: a few milliseconds
-
-	busySlices       = 20   // slices of background work in a sample that call for a spare P
-	busySyncFraction = 0.25 // fraction of a sample in syncs that does so
-
-	// Shorter syncs delay reads less than further Ps do. Their measured time also grows with the load of the CPUs, which further Ps raise.
-	slowSyncThreshold   = 1500 * time.Microsecond
-	maxSlowSyncFraction = 0.1 // fraction of time in slow syncs above which all CPUs are used
-	slowSyncSmoothing   = 8   // smoothing factor of the moving average, in samples
+	// From these amounts in a sample, work counts as occupying Ps.
+	longScriptPolls  = 50  // polls of scripts: a few milliseconds
+	busySlices       = 20  // slices of background work
+	busyColdReads    = 10  // reads of the stores
+	busySyncFraction = 0.1 // of the time, in syncs that block their threads
 )
 
-// cpuLimiter decides how many CPUs a node uses.
-type cpuLimiter struct {
-	reducedCPUs, totalCPUs int
-	limited                bool
-	streak                 int     // consecutive samples in favor of a change
-	slowSyncFraction       float64 // moving average of the fraction of time spent in slow syncs
+// threadPolicy decides how many Ps and event loops a node uses. It does no I/O.
+type threadPolicy struct {
+	minCPUs, maxCPUs int
+	hasQuota         bool // there may be no more than maxCPUs Ps
 
-	hasQuota     bool   // the machine has more CPUs than the process may use
-	spareSamples [2]int // for how many samples background work and the log keep their spare Ps
+	cpus          int     // that the load needs
+	quietFor      int     // consecutive samples for which half of cpus would have sufficed
+	quietPeak     float64 // the highest usage in those
+	occupiedUntil int     // the remaining samples for which work keeps its Ps
 }
 
-func newCPULimiter(totalCPUs int) *cpuLimiter {
-	return &cpuLimiter{totalCPUs: totalCPUs, reducedCPUs: (totalCPUs + 1) / 2}
+// loadSample describes the load of one cpuSampleInterval.
+type loadSample struct {
+	usedCPUs   float64
+	occupiesPs bool
+	replicated bool
 }
 
-// recordSyncs records that n log syncs took a total of took during the last interval. It reports whether the log's disk
-// is slow. It is called before each call of recordUsage.
-func (t *cpuLimiter) recordSyncs(n uint64, took, interval time.Duration) bool {
-	fraction := 0.0
-	if took > slowSyncThreshold*time.Duration(n) {
-		fraction = took.Seconds() / interval.Seconds()
-	}
-	t.slowSyncFraction += (fraction - t.slowSyncFraction) / slowSyncSmoothing
-	return t.slowSyncFraction > maxSlowSyncFraction
+// threadCounts is a decision of a threadPolicy.
+type threadCounts struct {
+	procs     int // GOMAXPROCS
+	busyLoops int // the event loops to which connections move
+	homeLoops int // those that take new connections
 }
 
-// recordUsage records a sample of CPU usage, in CPUs, and returns how many CPUs to use. If mayLimit is false, that is
-// all of them.
-func (t *cpuLimiter) recordUsage(mayLimit bool, used float64) int {
-	reduced, required := float64(t.reducedCPUs), quietSamples
-	change := mayLimit && used < quietUtilization*reduced
-	if t.limited {
-		change, required = used > busyUtilization*reduced, busySamples
+// next returns the counts that follow from a sample.
+func (p *threadPolicy) next(s loadSample) threadCounts {
+	p.followUsage(s.usedCPUs)
+	if s.occupiesPs {
+		p.occupiedUntil = quietSamples
 	}
-	if t.streak++; !change {
-		t.streak = 0
+	c := threadCounts{procs: p.cpus, busyLoops: p.cpus, homeLoops: p.maxCPUs}
+	if s.replicated { // Raft and the links need the other half
+		c.busyLoops, c.homeLoops = (c.busyLoops+1)/2, (c.homeLoops+1)/2
 	}
-	if !mayLimit {
-		t.limited = false
-	} else if t.streak >= required {
-		t.limited, t.streak = !t.limited, 0
+	if p.occupiedUntil > 0 {
+		p.occupiedUntil--
+		c.procs = max(c.procs, c.homeLoops) + 1
 	}
-	if t.limited {
-		return t.reducedCPUs
+	if p.hasQuota {
+		c.procs = min(c.procs, p.maxCPUs)
 	}
-	return t.totalCPUs
+	return c
 }
 
-// recordFileWork records the slices of background work and the fraction of time in log syncs during the last interval. It returns
-// the number of spare Ps, and is called after each call of recordUsage.
-func (t *cpuLimiter) recordFileWork(slices uint64, syncFraction float64) (spare int) {
-	for i, busy := range []bool{slices >= busySlices, syncFraction >= busySyncFraction && !t.limited} {
-		if busy {
-			t.spareSamples[i] = quietSamples
-		}
-		if t.spareSamples[i] > 0 {
-			t.spareSamples[i]--
-			spare++
-		}
+// followUsage adjusts p.cpus.
+func (p *threadPolicy) followUsage(used float64) {
+	if used >= busyUtilization*float64(p.cpus) {
+		p.cpus = min(2*p.cpus, p.maxCPUs)
 	}
-	switch {
-	case !t.hasQuota:
-		return spare
-	case t.limited:
-		return min(spare, t.totalCPUs-t.reducedCPUs)
+	if !p.halfSuffices(used) {
+		p.quietFor, p.quietPeak = 0, 0
+		return
 	}
-	return 0
+	p.quietFor++
+	p.quietPeak = max(p.quietPeak, used)
+	if p.quietFor < quietSamples {
+		return
+	}
+	for p.halfSuffices(p.quietPeak) {
+		p.cpus = p.half()
+	}
+	p.quietFor, p.quietPeak = 0, 0
 }
 
-// SpareProcessors adjusts GOMAXPROCS to the load until ctx is done. It is meant for a process that runs only this
-// server. After the first adjustment, the Go runtime no longer tracks changes of a container's CPU limit. It must
-// return before the server stops, which Options.SpareProcessors ensures.
-func (srv *Server) SpareProcessors(ctx context.Context) {
-	t := newCPULimiter(cpus.Count())
+func (p *threadPolicy) half() int { return max((p.cpus+1)/2, p.minCPUs) }
+
+func (p *threadPolicy) halfSuffices(used float64) bool {
+	return p.half() < p.cpus && used < quietUtilization*float64(p.half())
+}
+
+// loadCounters are the totals from which a loadSample follows.
+type loadCounters struct {
+	at           time.Time
+	cpuSeconds   float64
+	scriptPolls  uint64
+	slices       uint64
+	coldReads    int64
+	blockedSyncs time.Duration
+}
+
+func (srv *Server) readLoadCounters() loadCounters {
+	n := srv.host.Node
+	c := loadCounters{
+		at: time.Now(), cpuSeconds: cpuTime(), scriptPolls: srv.scriptPolls(),
+		slices: n.Scheduler().Slices(), blockedSyncs: n.BlockedSyncTime(),
+	}
+	for _, sh := range n.Local() {
+		c.coldReads += sh.Engine.Keys().ColdReads().Reads
+	}
+	return c
+}
+
+// since returns the load between two readings.
+func (c loadCounters) since(before loadCounters) loadSample {
+	seconds := max(c.at.Sub(before.at), cpuSampleInterval).Seconds() // long work causes early samples
+	isLong := c.scriptPolls > before.scriptPolls+longScriptPolls
+	usesFiles := c.slices >= before.slices+busySlices ||
+		c.coldReads >= before.coldReads+busyColdReads ||
+		(c.blockedSyncs-before.blockedSyncs).Seconds() >= busySyncFraction*seconds
+	return loadSample{usedCPUs: (c.cpuSeconds - before.cpuSeconds) / seconds, occupiesPs: isLong || usesFiles}
+}
+
+// adjustThreads adjusts GOMAXPROCS and the event loops to the load until ctx is done. After the first adjustment, the Go runtime
+// no longer tracks changes of a container's CPU limit.
+func (srv *Server) adjustThreads(ctx context.Context) {
+	n, total := srv.host.Node, cpus.Count()
+	fixedLoops := srv.host.Config.Load().IOThreads
+	policy := threadPolicy{minCPUs: min(max(fixedLoops, 1), total), maxCPUs: total, cpus: total}
 	// GOMAXPROCS alone does not show a quota, because the runtime rounds it up, to at least two.
-	t.hasQuota = min(float64(t.totalCPUs), cgroup.CPUQuota(os.DirFS("/"))) < float64(runtime.NumCPU())
-	spread := srv.host.Config.Load().IOThreads == 0
-	current, prevCPU, prevStats := t.totalCPUs, cpuTime(), srv.host.Node.AOF.Stats()
-	prevTime, prevPolls := time.Now(), srv.scriptPolls()
-	currentSpare, prevSlices := 0, srv.host.Node.Scheduler().Slices()
-	var longWork <-chan struct{}
-	if t.totalCPUs > 1 {
-		longWork = cpus.LongWork()
-	}
-	for range background.Every(ctx, cpuSampleInterval, longWork) {
-		replicated := srv.host.Node.Replicated.Load()
-		if spread {
-			loops := t.totalCPUs
-			if replicated {
-				loops = t.reducedCPUs
-			}
-			srv.host.Net.Spread(loops)
-		}
-		polls := srv.scriptPolls()
-		longEntries := cpus.TakeLongWork() || srv.host.Node.HasBusyShard() || polls > prevPolls+longScriptPolls
-		prevPolls = polls
-		cpu, now, stats := cpuTime(), time.Now(), srv.host.Node.AOF.Stats()
-		interval := now.Sub(prevTime)
-		slow := t.recordSyncs(stats.Syncs-prevStats.Syncs, stats.SyncTime-prevStats.SyncTime, interval)
-		target := t.recordUsage(replicated && !slow && !longEntries && !srv.host.Node.MovesAsLeader(), (cpu-prevCPU)/interval.Seconds())
-		slices := srv.host.Node.Scheduler().Slices()
-		spare := t.recordFileWork(slices-prevSlices, (stats.SyncTime-prevStats.SyncTime).Seconds()/interval.Seconds())
-		prevCPU, prevTime, prevStats, prevSlices = cpu, now, stats, slices
-		if target != current || spare != currentSpare {
-			current, currentSpare = target, spare
-			cpus.Set(current, spare)
+	policy.hasQuota = os.Getenv("GOMAXPROCS") != "" || cgroup.CPUQuota(os.DirFS("/")) < float64(runtime.NumCPU())
+	before := srv.readLoadCounters()
+	for range background.Every(ctx, cpuSampleInterval, cpus.LongWork()) {
+		now := srv.readLoadCounters()
+		sample := now.since(before)
+		before = now
+		sample.replicated = n.Replicated.Load()
+		sample.occupiesPs = cpus.TakeLongWork() || sample.occupiesPs || n.HasBusyShard() || n.MovesAsLeader()
+		counts := policy.next(sample)
+		cpus.SetProcs(counts.procs)
+		if fixedLoops == 0 {
+			srv.host.Net.Spread(counts.homeLoops)
+			srv.host.Net.Concentrate(counts.busyLoops)
 		}
 	}
 }

@@ -11,68 +11,78 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// TestCPULimiterHalvesCPUsOfQuietReplicatedNode checks that a replicated node drops to half of its CPUs after a period of low usage, and
-// returns to all of them when it is busy or no longer replicated.
-func TestCPULimiterHalvesCPUsOfQuietReplicatedNode(t *testing.T) {
-	x := newCPULimiter(8)
-	sample := func(want int, replicated bool, used float64, times int) {
-		t.Helper()
-		for i := range times {
-			if got := x.recordUsage(replicated, used); got != want {
-				t.Fatalf("got %d CPUs, want %d after %d samples", got, want, i+1)
-			}
+// sampleThreads passes a sample to p the given number of times, and checks each result.
+func sampleThreads(t *testing.T, p *threadPolicy, s loadSample, times int, want threadCounts) {
+	t.Helper()
+	for i := range times {
+		if got := p.next(s); got != want {
+			t.Fatalf("got %+v after %d samples of %+v, want %+v", got, i+1, s, want)
 		}
-	}
-	sample(8, false, 0, 100) // a single node uses all CPUs
-	sample(8, true, 0.5, quietSamples-1)
-	sample(4, true, 0.5, 1)
-	sample(4, true, 3.7, 100) // nothing changes between the thresholds
-	sample(4, true, 3.9, busySamples-1)
-	sample(4, true, 3.7, 1)
-	sample(4, true, 3.9, busySamples-1)
-	sample(8, true, 3.9, 1)
-	sample(8, true, 3.7, 100)
-	sample(8, true, 3.5, quietSamples-1)
-	sample(8, true, 3.7, 1)
-	sample(8, true, 3.5, quietSamples-1)
-	sample(4, true, 3.5, 1)
-	sample(8, false, 3.5, 1) // no longer replicated
-	if x := newCPULimiter(1); x.reducedCPUs != 1 {
-		t.Fatal(x.reducedCPUs)
 	}
 }
 
-// TestCPULimiterDetectsSlowDisk checks that the disk counts as slow only under a sustained load of slow syncs, not after many fast ones
-// or an occasional slow one.
-func TestCPULimiterDetectsSlowDisk(t *testing.T) {
-	x := newCPULimiter(2)
-	sample := func(want bool, n uint64, each time.Duration, times int) {
+func TestThreadsRiseAtOnceAndFallSlowly(t *testing.T) {
+	p := &threadPolicy{minCPUs: 1, maxCPUs: 6, cpus: 6}
+	sample := func(used float64, times, want int) {
 		t.Helper()
-		for i := range times {
-			if got := x.recordSyncs(n, time.Duration(n)*each, cpuSampleInterval); got != want {
-				t.Fatalf("slow = %v after %d samples", got, i+1)
-			}
-		}
+		sampleThreads(t, p, loadSample{usedCPUs: used}, times, threadCounts{procs: want, busyLoops: want, homeLoops: 6})
 	}
-	sample(false, 0, 0, 100)
-	sample(false, 400, 200*time.Microsecond, 100) // many fast syncs
-	sample(false, 80, time.Millisecond, 100)      // a disk that several nodes share
-	sample(false, 1, 60*time.Millisecond, 1)      // a single slow one
-	sample(false, 400, 200*time.Microsecond, 20)
-	for range 10 { // one slow sync per second
-		sample(false, 1, 20*time.Millisecond, 1)
-		sample(false, 0, 0, 9)
-	}
-	sample(true, 45, 2*time.Millisecond, 1)
-	sample(true, 45, 2*time.Millisecond, 100)
-	sample(true, 0, 0, 5)
-	for range 20 {
-		x.recordSyncs(400, 80*time.Millisecond, cpuSampleInterval)
-	}
-	sample(false, 400, 200*time.Microsecond, 1)
+	sample(0.1, quietSamples-1, 6)
+	sample(0.1, 1, 1)
+	sample(0.84, 100, 1)
+	sample(1, 1, 2)
+	sample(2, 1, 4)
+	sample(4, 1, 6)
+	sample(6, 100, 6)
+	sample(2.5, 100, 6) // three would be busy
+	sample(0.1, quietSamples-1, 6)
+	sample(2.5, 1, 6) // a burst restarts the wait
+	sample(1.5, 1, 6)
+	sample(0.1, quietSamples-2, 6)
+	sample(0.1, 1, 2) // enough for the peak
+	sample(0.1, quietSamples-1, 2)
+	sample(0.1, 100, 1)
 }
 
-// TestMovesAsLeader checks that MovesAsLeader, which makes a node use all its CPUs, is true only while a move is in progress and the
+func TestWorkThatOccupiesPsGetsMoreWithinTheQuota(t *testing.T) {
+	for _, c := range []struct {
+		replicated, quota bool
+		want              threadCounts
+	}{
+		{want: threadCounts{procs: 9, busyLoops: 1, homeLoops: 8}},
+		{quota: true, want: threadCounts{procs: 8, busyLoops: 1, homeLoops: 8}},
+		{replicated: true, want: threadCounts{procs: 5, busyLoops: 1, homeLoops: 4}},
+	} {
+		p := &threadPolicy{minCPUs: 1, maxCPUs: 8, cpus: 1, hasQuota: c.quota}
+		sampleThreads(t, p, loadSample{occupiesPs: true, replicated: c.replicated}, 1, c.want)
+		sampleThreads(t, p, loadSample{replicated: c.replicated}, quietSamples-1, c.want)
+		c.want.procs = 1
+		sampleThreads(t, p, loadSample{replicated: c.replicated}, 1, c.want)
+	}
+}
+
+func TestConfiguredLoopsKeepTheirPs(t *testing.T) {
+	p := &threadPolicy{minCPUs: 3, maxCPUs: 8, cpus: 8}
+	sampleThreads(t, p, loadSample{}, quietSamples-1, threadCounts{procs: 8, busyLoops: 8, homeLoops: 8})
+	sampleThreads(t, p, loadSample{}, 100, threadCounts{procs: 3, busyLoops: 3, homeLoops: 8})
+}
+
+func TestFileWorkOccupiesPs(t *testing.T) {
+	for now, want := range map[loadCounters]bool{
+		{slices: busySlices - 1, coldReads: busyColdReads - 1, scriptPolls: longScriptPolls, blockedSyncs: time.Millisecond}: false,
+
+		{slices: busySlices}:                  true,
+		{coldReads: busyColdReads}:            true,
+		{scriptPolls: longScriptPolls + 1}:    true,
+		{blockedSyncs: cpuSampleInterval / 2}: true,
+	} {
+		if got := now.since(loadCounters{}).occupiesPs; got != want {
+			t.Errorf("%+v: occupiesPs = %t", now, got)
+		}
+	}
+}
+
+// TestMovesAsLeader checks that MovesAsLeader, which makes a node use more Ps, is true only while a move is in progress and the
 // node leads a shard.
 func TestMovesAsLeader(t *testing.T) {
 	t.Parallel()
@@ -94,34 +104,5 @@ func TestMovesAsLeader(t *testing.T) {
 	}
 	if n.MovesAsLeader() {
 		t.Error("MovesAsLeader is true on a node that leads no shard")
-	}
-}
-
-func TestSparePsFollowFileWorkAndRespectQuotas(t *testing.T) {
-	for _, c := range []struct {
-		limited, quota bool
-		slices         uint64
-		syncs          float64
-		want           int
-	}{
-		{slices: busySlices - 1, syncs: 0.1, want: 0},
-		{slices: busySlices, want: 1},
-		{slices: busySlices, syncs: 0.7, want: 2},
-		{limited: true, syncs: 0.7, want: 0},
-		{quota: true, slices: busySlices, syncs: 0.7, want: 0},
-		{quota: true, limited: true, slices: busySlices, want: 1},
-	} {
-		x := newCPULimiter(2)
-		x.limited, x.hasQuota = c.limited, c.quota
-		got := x.recordFileWork(c.slices, c.syncs)
-		for i := range quietSamples {
-			if got != c.want {
-				t.Fatalf("%+v: got %d spare Ps after %d quiet samples", c, got, i)
-			}
-			got = x.recordFileWork(0, 0)
-		}
-		if got != 0 {
-			t.Errorf("%+v: %d spare Ps remain", c, got)
-		}
 	}
 }

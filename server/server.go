@@ -116,8 +116,8 @@ type Options struct {
 	Exit func(status int)
 	// TokenClock replaces the system's clock for the expiry of tokens. It is for tests.
 	TokenClock func() time.Time
-	// SpareProcessors runs Server.SpareProcessors in the background, and stops it before the node closes.
-	SpareProcessors bool
+	// AdjustThreads makes GOMAXPROCS and the event loops follow the load. It is for a process that runs only this server.
+	AdjustThreads bool
 	// SkipFairness keeps the batching of a pipeline independent of real time. It is for tests that count costs.
 	SkipFairness bool
 }
@@ -213,8 +213,8 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	if !options.OneOfMany {
 		srv.running.Go(func() { srv.followMemoryLimit(background) })
 	}
-	if o.SpareProcessors {
-		srv.running.Go(func() { srv.SpareProcessors(background) })
+	if o.AdjustThreads {
+		srv.running.Go(func() { srv.adjustThreads(background) })
 	}
 	if topology := srv.host.Topology; srv.host.Node.Clustered {
 		srv.running.Go(func() { srv.host.TrackLeading(background) })
@@ -340,6 +340,7 @@ func (srv *Server) listen(ctx context.Context, v *config.Values, importFile func
 		Loops:         srv.host.Node.Threads,
 		IDBase:        srv.clientIDBase(),
 		NewHandler:    srv.host.NewSession,
+		Move:          srv.host.Move,
 		Accept:        srv.accept,
 		Full:          srv.filesExhausted,
 		OnTurnEnd:     turnEnd,

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -43,7 +44,7 @@ func (srv *Server) startForwarding() error {
 	if !srv.host.Node.Clustered { // few clients need links in cluster mode
 		f.Candidates = srv.otherVoters
 	}
-	f.Dial, f.DialLink = srv.dialForward, srv.dialLink
+	f.Dial, f.DialLink, f.DialFirstLink = srv.dialForward, srv.dialLink, srv.dialFirstLink
 	srv.host.Forwarding = f
 	return srv.servePeers()
 }
@@ -77,8 +78,10 @@ func (srv *Server) servePeers() error {
 	}
 	srv.startRelay()
 	srv.coordinator.Serve(m.Endpoint.Serve(peer.Service{Kind: peer.Search}))
-	if err := srv.host.ServeLinks(m.Endpoint.Serve(peer.Service{Kind: peer.Link})); err != nil {
-		return err
+	for _, service := range []peer.Service{peer.FirstLink, {Kind: peer.Link}} {
+		if err := srv.host.ServeLinks(m.Endpoint.Serve(service)); err != nil {
+			return err
+		}
 	}
 	return srv.host.ServeForwarded(m.Endpoint.Serve(peer.Service{Kind: peer.Forward}))
 }
@@ -108,21 +111,30 @@ func (srv *Server) startRelay() {
 
 // dialForward connects to another node for a single session.
 func (srv *Server) dialForward(ctx context.Context, node string) (net.Conn, error) {
-	return srv.dialService(ctx, node, peer.Forward)
+	return srv.dialService(ctx, node, peer.Service{Kind: peer.Forward})
 }
 
 // dialLink opens a shared link to another node.
 func (srv *Server) dialLink(ctx context.Context, node string) (net.Conn, error) {
-	return srv.dialService(ctx, node, peer.Link)
+	return srv.dialService(ctx, node, peer.Service{Kind: peer.Link})
 }
 
-func (srv *Server) dialService(ctx context.Context, node string, kind byte) (net.Conn, error) {
+// dialFirstLink is dialLink for the first event loop.
+func (srv *Server) dialFirstLink(ctx context.Context, node string) (net.Conn, error) {
+	conn, err := srv.dialService(ctx, node, peer.FirstLink)
+	if errors.Is(err, peer.ErrUnknownService) { // the node runs 0.14.0
+		return srv.dialLink(ctx, node)
+	}
+	return conn, err
+}
+
+func (srv *Server) dialService(ctx context.Context, node string, service peer.Service) (net.Conn, error) {
 	m := srv.host.Node.Member
 	v := m.View()
 	if v == nil || v.Address(metadata.NodeID(node)) == "" || m.Endpoint == nil {
 		return nil, fmt.Errorf("the address of node %.40s is unknown", node)
 	}
-	return m.Endpoint.DialNode(ctx, v.Address(metadata.NodeID(node)), node, peer.Service{Kind: kind})
+	return m.Endpoint.DialNode(ctx, v.Address(metadata.NodeID(node)), node, service)
 }
 
 // leaderPollInterval is how often the server checks whether a shard has a new leader.

@@ -17,7 +17,7 @@ import (
 // time. A timer slack of one millisecond removes most of that cost.
 //
 // The drawback concerns a goroutine that blocks on file I/O while no P is idle: the monitor hands off its P only after
-// two polls, which now takes longer (see Server.SpareProcessors).
+// two polls, which now takes longer (see server/processors.go).
 
 // monitorSlack is the timer slack of the monitor thread.
 const monitorSlack = time.Millisecond

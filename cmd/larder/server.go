@@ -140,7 +140,7 @@ func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launch
 	ctx, cancel := server.WithStartTimeout(context.Background(), timeout)
 	defer cancel()
 	next := transfer.NewSuccessor(c, server.HideUserData(log, c))
-	srv, err := server.StartWith(ctx, c, log, server.Options{Successor: next.Attach, ImportFile: redisImporter(v, log), SpareProcessors: os.Getenv("GOMAXPROCS") == ""})
+	srv, err := server.StartWith(ctx, c, log, server.Options{Successor: next.Attach, ImportFile: redisImporter(v, log), AdjustThreads: true})
 	if err != nil {
 		log.Error("the server cannot start", "error", err)
 		return err

@@ -91,7 +91,9 @@ type Node struct {
 	Latency   LatencyMonitor
 	Wall      process.WallClock
 	DiskStall diskStall
-	Pause     pause
+
+	blockedSyncTime atomic.Int64 // see BlockedSyncTime
+	Pause           pause
 
 	config   *config.Config
 	log      *slog.Logger
@@ -256,7 +258,7 @@ func (n *Node) openFiles() (err error) {
 		allocate = nil
 	}
 	n.AOF, err = n.dir().OpenLog(aof.Options{NoRoom: n.space.Reserve.Release, NoRoomForLarge: n.space.Reserve.ReleaseForLargeAppend, BootID: n.options.BootID,
-		FS: n.services.health.Disk.Wrap(process.WrapLog(n.files(), &n.DiskStall)), Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.space.SegmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
+		FS: n.services.health.Disk.Wrap(process.WrapLog(n.logFiles(), &n.DiskStall)), Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.space.SegmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
 		Synced: n.logSynced, BeforeSync: n.beforeLogSync, BeforeFill: n.pacer.disk.BeforeWrite, Rest: func() { time.Sleep(segmentFillDelay) }})
 	if err != nil {
 		return err

@@ -104,6 +104,9 @@ func (p *Parser) Buffered() int {
 	return int(p.argBytes) + p.w - p.r
 }
 
+// IsEmpty reports whether the parser holds no input, not even the header of a command.
+func (p *Parser) IsEmpty() bool { return p.Buffered() == 0 && p.remainingArgs == 0 && p.err == nil }
+
 // Release frees the memory that the parser no longer needs. That is all of its memory, unless it holds a partial
 // command or one that Next has not returned yet. Release invalidates all arguments that Next has returned.
 func (p *Parser) Release() {

@@ -182,9 +182,6 @@ func (c Client) Wrote(sh *node.Shard) {
 	c.s.lastWrites.Record(writtenTo(sh))
 }
 
-// Has reports whether the client with the given ID belongs to the loop.
-func (l *Loop) Has(id uint64) bool { return l.sessions[id] != nil }
-
 // Clients iterates over the loop's clients. It omits the relay connections of other nodes and the sessions that only run parts, and
 // yields a forwarded client once, even if it has a session for each of several shards. It must run on the loop.
 func (l *Loop) Clients() iter.Seq[Client] {

@@ -86,6 +86,7 @@ func (h *Host) closeSessions(ctx context.Context, kind peerKind, idleGrace time.
 
 // awaitLoops calls done on each loop repeatedly, until it is true for all of them or ctx ends.
 func (h *Host) awaitLoops(ctx context.Context, done func(*Loop) bool) error {
+	defer h.Net.HoldMoves()()
 	results := make(chan bool, len(h.loops))
 	for {
 		for _, l := range h.loops {
@@ -132,7 +133,10 @@ func (l *Loop) closeDrainedSessions() {
 }
 
 // isBetweenCommands reports whether all of the client's input has been answered, and it has no open transaction.
-func (s *session) isBetweenCommands() bool {
+func (s *session) isBetweenCommands() bool { return s.isIdle() && !s.conn.HasInput() }
+
+// isIdle is isBetweenCommands without the input that the session has not seen.
+func (s *session) isIdle() bool {
 	return s.unfinished() == 0 && s.waits.kind == nil && len(s.pendingCommands) == 0 && s.runningExec == nil &&
-		s.multi == nil && s.watches.local == nil && !s.upstreams.watch() && !s.conn.HasInput()
+		s.multi == nil && s.watches.local == nil && !s.upstreams.watch()
 }

@@ -37,6 +37,8 @@ type Forwarding struct {
 	Candidates func() []string
 	// DialLink opens a shared link, and Dial a connection for a single request of this node.
 	DialLink, Dial func(ctx context.Context, node string) (net.Conn, error)
+	// DialFirstLink, if set, replaces DialLink on the first event loop.
+	DialFirstLink func(ctx context.Context, node string) (net.Conn, error)
 
 	self    string
 	log     *slog.Logger

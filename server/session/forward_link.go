@@ -13,11 +13,14 @@ import (
 const linkCheckTicks = 5
 
 // routeTo returns the way to a node, which may be this one.
-func (h *Host) routeTo(node string) uplink.Route {
-	f := h.Forwarding
+func (l *Loop) routeTo(node string) uplink.Route {
+	f := l.host.Forwarding
 	r := uplink.Route{Group: f.uplinks, DialLink: f.DialLink}
-	if node == f.self {
-		r.DialLink = h.dialSelf
+	switch {
+	case node == f.self:
+		r.DialLink = l.host.dialSelf
+	case l.id == 0 && f.DialFirstLink != nil:
+		r.DialLink = f.DialFirstLink
 	}
 	return r
 }

@@ -46,6 +46,7 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 		return s.obey(r, verdict{wait: forTransfer})
 	}
 	s.client.lastCommand = e
+	s.isPinned = s.isPinned || e.Descriptor.Builds // a cache lease ends with its session, here or on the leader
 	return s.admitInMode(r, e, args)
 }
 

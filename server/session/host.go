@@ -131,8 +131,9 @@ func (h *Host) Open(net *transport.Server) {
 			host: h, transport: tl, id: i,
 			sessions:       map[uint64]*session{},
 			discard:        &session{host: h, duties: origin.DirectDuties, inputState: inputState{closed: true}},
-			loopForwarding: loopForwarding{forwarded: map[*upstream]struct{}{}, uplinks: uplink.NewPool(tl, h.routeTo)},
+			loopForwarding: loopForwarding{forwarded: map[*upstream]struct{}{}},
 		}
+		l.uplinks = uplink.NewPool(tl, l.routeTo)
 		l.parsed, l.growthByScript = make([]parsedCommand, 0, keyspace.Window), map[string]int64{}
 		l.metrics.Commands, l.hotKeys = make([]stats.CommandStat, len(h.Table.Names)), hotkeys.NewCounter(&h.HotKeys, tl.Now)
 		l.subscribers, l.monitors = h.Messages.Index(i), map[*session]remoteMonitors{}

@@ -37,6 +37,7 @@ type session struct {
 	placedUser  string // the user for whom afterLogin has chosen db
 	resp3       bool
 	readOnly    bool // READONLY: replicas may answer
+	isPinned    bool // it must stay on its loop (session_move.go)
 	port        PortKind
 	duties      origin.Duties // as origin has determined them
 
@@ -69,16 +70,11 @@ type session struct {
 // newSession creates the session of a new connection and registers it with its loop. A trusted connection carries a
 // forwarded client, and needs no login.
 func (h *Host) newSession(c *transport.Conn) *session {
-	l := h.loops[c.Loop().ID()]
-	v := h.Config.Load()
-	s := &session{conn: c, loop: l, host: h}
-	s.replies.Init(c, &l.scheduler, outputOwner{s})
-	s.origin = l.newOrigin(c)
+	s := &session{host: h}
+	s.origin = h.loops[c.Loop().ID()].newOrigin(c)
 	s.duties = s.origin.Duties()
-	s.port = portKindOf(c, v.ExtraPorts)
+	s.port = portKindOf(c, h.Config.Load().ExtraPorts)
 	_, isImporter := c.User.(OwnImporter)
-	s.commands = l.finders.of(h.Table, s.port, isImporter || !s.duties.Translates)
-	s.listener.Init(l.subscribers, subscriber{s}, s.port == SentinelPort)
 	login, _ := c.User.(*accounts.Login)
 	if console, ok := c.User.(*ConsoleClient); ok {
 		login = console.Login
@@ -88,15 +84,26 @@ func (h *Host) newSession(c *transport.Conn) *session {
 		login = h.OwnLogin()
 	}
 	s.identity = h.Accounts.Connect(loginOrigin(c), login)
-	s.timing.Init(&l.timing, timedClient{s}, c.Trusted())
-	s.limits = parserLimits(v, &s.identity)
+	s.joinLoop(c)
 	s.afterLogin()
 	s.client.connectedAt = c.Loop().Now()
 	if h.Node.Clustered {
 		s.knownEpoch = h.observeSlots().Now()
 	}
-	l.sessions[c.ID()] = s
 	return s
+}
+
+// joinLoop gives a new session its connection, and registers it with the connection's loop.
+func (s *session) joinLoop(c *transport.Conn) {
+	l := s.host.loops[c.Loop().ID()]
+	s.conn, s.loop = c, l
+	s.replies.Init(c, &l.scheduler, outputOwner{s})
+	_, isImporter := c.User.(OwnImporter)
+	s.commands = l.finders.of(s.host.Table, s.port, isImporter || !s.duties.Translates)
+	s.listener.Init(l.subscribers, subscriber{s}, s.port == SentinelPort)
+	s.timing.Init(&l.timing, timedClient{s}, c.Trusted())
+	s.limits = parserLimits(s.host.Config.Load(), &s.identity)
+	l.sessions[c.ID()] = s
 }
 
 // loginOrigin returns where a connection comes from.
@@ -203,7 +210,10 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	if s.gone != nil {
 		close(s.gone)
 	}
-	s.identity.Leave(s.commandCount, s.waits.kind == forRate)
+	if err != transport.ErrMoved { // otherwise they belong to the session's successor
+		s.identity.Leave(s.commandCount, s.waits.kind == forRate)
+		s.fieldsets.Clear()
+	}
 	if s.runningExec != nil {
 		s.runningExec.publishRemaining()
 		s.runningExec.reply.Release()
@@ -219,7 +229,6 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	s.unblock()
 	s.listener.UnsubscribeAll()
 	s.tracking.TurnOff()
-	s.fieldsets.Clear()
 	s.endMonitor()
 	if s.listener.IsReplica() {
 		close(s.listener.ReplicaGone)

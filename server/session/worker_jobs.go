@@ -35,6 +35,7 @@ func Gather[T any](c Client, collect func(l *Loop) T, answer func(parts []T, w *
 	var left atomic.Int64
 	left.Store(int64(len(loops)))
 	w := s.block(forWork, nil)
+	releaseMoves := s.host.Net.HoldMoves()
 	for i, l := range loops {
 		// A stopped loop drops the post. The server is then shutting down, and no reply is needed.
 		l.transport.Post(func() {
@@ -42,6 +43,7 @@ func Gather[T any](c Client, collect func(l *Loop) T, answer func(parts []T, w *
 			if left.Add(-1) > 0 {
 				return
 			}
+			releaseMoves()
 			s.loop.transport.Post(func() {
 				w.reply(func(_ *session, _ any, w *resp.Writer) { answer(parts, w) })
 			})
@@ -52,6 +54,9 @@ func Gather[T any](c Client, collect func(l *Loop) T, answer func(parts []T, w *
 // Ask runs collect on each event loop in turn, waits for it, and returns the results indexed by loop ID. A stopped loop
 // yields the zero value. Ask must not be called on a loop; handlers use Gather.
 func Ask[T any](h *Host, collect func(l *Loop) T) []T {
+	if len(h.loops) > 1 {
+		defer h.Net.HoldMoves()()
+	}
 	parts := make([]T, len(h.loops))
 	for i, l := range h.loops {
 		done := make(chan struct{})

@@ -42,7 +42,7 @@ func (l *Loop) busyPoll(idleSince time.Time) bool {
 		return false
 	}
 	defer s.pollingLoops.Add(-1)
-	if int(s.pollingLoops.Add(1)) > (len(s.loops)+1)/2 {
+	if s.pollingLoops.Add(1) > (s.busyLoops.Load()+1)/2 {
 		return false
 	}
 	b.deadline = idleSince.Add(timeout)

@@ -41,6 +41,7 @@ func TestBusyPoll(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				poller := &scriptedPoller{eventAfter: c.eventAfter}
 				l := &Loop{server: &Server{loops: make([]*Loop, 2), opts: Options{BusyPoll: func(*Loop) time.Duration { return timeout }}}}
+				l.server.Concentrate(2)
 				l.polling = busyPolling{poller: poller, stop: l.shouldStopPolling, lastGap: timeout / 2, parkedAt: time.Now()}
 				c.change(l)
 				idleSince := time.Now()

@@ -21,7 +21,8 @@ func (s *Server) ServeLinks(ln net.Listener) error {
 }
 
 // AdoptLink serves a shared link that a trusted peer has dialed, or closes it if the server is not running. The links of
-// one node are spread over the loops. Any goroutine may call it.
+// one node are spread over the loops. That of its first loop, which carries all calls at a low load, gets the first loop here
+// too. Any goroutine may call it.
 func (s *Server) AdoptLink(conn net.Conn) {
 	node := ""
 	if c, ok := conn.(interface{ RemoteNode() string }); ok {
@@ -36,8 +37,11 @@ func (s *Server) AdoptLink(conn net.Conn) {
 	if s.mu.linksAdopted == nil {
 		s.mu.linksAdopted = map[string]int{}
 	}
-	l := s.loops[s.mu.linksAdopted[node]%int(s.activeLoops.Load())]
-	s.mu.linksAdopted[node]++
+	l := s.loops[0]
+	if c, ok := conn.(interface{ IsFromFirstLoop() bool }); !ok || !c.IsFromFirstLoop() {
+		s.mu.linksAdopted[node]++
+		l = s.loops[s.mu.linksAdopted[node]%int(s.homeLoops.Load())]
+	}
 	remote, local := conn.RemoteAddr(), conn.LocalAddr()
 	l.Post(func() {
 		l.startLink(conn, func(ch *mux.Channel) mux.Receiver { return l.acceptChannel(ch, remote, local) }, func(error) {})

@@ -21,6 +21,7 @@ type Conn struct {
 
 	id      uint64
 	loop    *Loop
+	home    *Loop // see move.go
 	link    link
 	handler Handler // nil if the connection was rejected
 	remote  net.Addr
@@ -338,6 +339,8 @@ func (c *Conn) finishTurn() {
 		c.backedUp = false
 		c.loop.needsTurn = true
 		c.handler.Drained(c)
+	default:
+		c.moveIfMisplaced()
 	}
 }
 
@@ -356,6 +359,12 @@ func (c *Conn) destroy() {
 	c.acknowledgeByReset()
 	c.closing, c.closed = true, true
 	c.link.close()
+	c.leaveLoop()
+	c.loop.server.connClosed(c)
+}
+
+// leaveLoop is the part of destroy that a move shares.
+func (c *Conn) leaveLoop() {
 	c.out.drop()
 	c.Parser.Reset()
 	delete(c.loop.conns, c.id)
@@ -363,5 +372,4 @@ func (c *Conn) destroy() {
 		c.loop.needsTurn = true
 		c.handler.Closed(c, c.closeErr)
 	}
-	c.loop.server.connClosed(c)
 }

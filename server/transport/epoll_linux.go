@@ -136,12 +136,12 @@ func (p *epoll) hasEvents() bool { return p.n > 0 }
 
 // add registers fd, level-triggered.
 func (p *epoll) add(fd int, events uint32, handler eventHandler) error {
+	for fd >= len(p.handlers) {
+		p.handlers = append(p.handlers, nil)
+	}
 	ev := unix.EpollEvent{Events: events, Fd: int32(fd)}
 	if err := unix.EpollCtl(p.epfd, unix.EPOLL_CTL_ADD, fd, &ev); err != nil {
 		return fmt.Errorf("transport: epoll_ctl: %w", err)
-	}
-	for fd >= len(p.handlers) {
-		p.handlers = append(p.handlers, nil)
 	}
 	p.handlers[fd] = handler
 	return nil

@@ -22,9 +22,9 @@ type Loop struct {
 		fns     []func()
 		stopped bool
 	}
-	asleep     atomic.Bool // the loop is waiting or about to wait, and has not been woken yet
-	tickQueued atomic.Bool // a tick is queued
-	connCount  atomic.Int64
+	asleep     atomic.Bool   // the loop is waiting or about to wait, and has not been woken yet
+	tickQueued atomic.Bool   // a tick is queued
+	connCount  atomic.Int64  // the connections whose home this is
 	tickCount  atomic.Uint64 // ticks so far
 	ended      atomic.Bool
 	jobs       jobs

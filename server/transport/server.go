@@ -40,7 +40,9 @@ type Server struct {
 	trustedConns atomic.Int64  // subset of openConns with trusted peers
 	outputMemory queueMemory   // memory of unwritten output
 	linkMemory   atomic.Int64  // see LinkMemory
-	activeLoops  atomic.Int32  // number of loops that receive new connections
+	homeLoops    atomic.Int32  // see Spread
+	busyLoops    atomic.Int32  // see Concentrate
+	moveHolds    atomic.Int64  // see HoldMoves; raised under mu
 	pollingLoops atomic.Int32  // loops that are busy polling
 	wakeups      atomic.Uint64 // posts that found their loop asleep
 	closing      atomic.Bool
@@ -94,6 +96,7 @@ func New(opts Options) (*Server, error) {
 		s.loops = append(s.loops, l)
 	}
 	s.Spread(opts.Loops)
+	s.Concentrate(opts.Loops)
 	return s, nil
 }
 
@@ -232,14 +235,10 @@ func (s *Server) reportAcceptError(err error) {
 	}
 }
 
-// Spread assigns new connections only to the given number of loops, by default all. Existing connections do not move.
-// It may be called from any goroutine.
-func (s *Server) Spread(loops int) { s.activeLoops.Store(int32(max(1, min(loops, len(s.loops))))) }
-
-// newConn creates a connection on the eligible loop with the fewest connections.
+// newConn creates a connection on the loop that is the home of the fewest.
 func (s *Server) newConn(remote, local net.Addr, trusted bool) *Conn {
 	best := s.loops[0]
-	for _, l := range s.loops[1:s.activeLoops.Load()] {
+	for _, l := range s.loops[1:s.homeLoops.Load()] {
 		if l.connCount.Load() < best.connCount.Load() {
 			best = l
 		}
@@ -255,7 +254,7 @@ func (l *Loop) newConn(remote, local net.Addr, trusted bool) *Conn {
 		s.trustedConns.Add(1)
 	}
 	s.openConns.Add(1)
-	c := &Conn{id: s.lastID.Add(1), loop: l, remote: remote, local: local, trusted: trusted}
+	c := &Conn{id: s.lastID.Add(1), loop: l, home: l, remote: remote, local: local, trusted: trusted}
 	c.out.memory = &s.outputMemory
 	c.Parser.OffHeap = true // destroy resets it
 	return c
@@ -264,7 +263,7 @@ func (l *Loop) newConn(remote, local net.Addr, trusted bool) *Conn {
 // connClosed updates the counts for a closed connection, and wakes Close after the last one.
 func (s *Server) connClosed(c *Conn) {
 	c.setLinkMemory(0)
-	c.loop.connCount.Add(-1)
+	c.home.connCount.Add(-1)
 	last := s.openConns.Add(-1) == 0
 	if c.trusted {
 		s.trustedConns.Add(-1)

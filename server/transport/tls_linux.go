@@ -31,6 +31,14 @@ type tlsScratch struct {
 	sealed    []byte // records that the current connection has produced
 }
 
+// tlsScratch returns the loop's buffers, and allocates them if necessary.
+func (p *epoll) tlsScratch() *tlsScratch {
+	if p.tls == nil {
+		p.tls = &tlsScratch{received: make([]byte, 0, maxRead), plaintext: make([]byte, maxReadAhead)}
+	}
+	return p.tls
+}
+
 // tlsSocket is the link of a TLS connection whose socket is registered with its loop's epoll instance. The loop encrypts
 // and decrypts, so an idle connection has neither a goroutine nor a buffer.
 //
@@ -63,10 +71,7 @@ func attachTLSSocket(c *Conn, conn *tls.Conn, w *wire) bool {
 	if err != nil {
 		return false
 	}
-	if poll.tls == nil {
-		poll.tls = &tlsScratch{received: make([]byte, 0, maxRead), plaintext: make([]byte, maxReadAhead)}
-	}
-	s := &tlsSocket{socket: socket{c: c, poll: poll, sysfd: fd, events: inputEvents}, tls: conn, scratch: poll.tls, leftovers: true}
+	s := &tlsSocket{socket: socket{c: c, poll: poll, sysfd: fd, events: inputEvents}, tls: conn, scratch: poll.tlsScratch(), leftovers: true}
 	if poll.add(fd, s.events, s) != nil {
 		unix.Close(fd)
 		return false

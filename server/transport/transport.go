@@ -4,7 +4,7 @@
 //
 // # Loops
 //
-// There is one Loop per core, each a goroutine, and a connection stays with one loop for its life. Each turn of a loop is:
+// There is one Loop per core, each a goroutine, and a connection belongs to one loop at a time (move.go). Each turn of a loop is:
 //
 //	wait for ready sockets or posted functions
 //	run the functions posted from other goroutines
@@ -83,6 +83,9 @@ type Options struct {
 	IDBase uint64
 	// NewHandler makes the session of a new connection, on the connection's loop. Required.
 	NewHandler func(c *Conn) Handler
+	// Move, if set, is called on the loop of a connection that belongs on another one (move.go). It returns nil if the
+	// connection must stay, and otherwise the NewHandler for the other loop. It must change nothing, because the move may fail.
+	Move func(c *Conn) (newHandler func(*Conn) Handler)
 	// Accept, if set, is called for each new connection, on its loop, before NewHandler. If ok is false, reply is sent
 	// and the connection is closed without a handler.
 	Accept func(c *Conn) (reply []byte, ok bool)

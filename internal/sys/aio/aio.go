@@ -1,5 +1,5 @@
-// Package aio reads many ranges of files concurrently from one goroutine, bypassing the page cache. It uses Linux AIO,
-// because the default seccomp profiles of container runtimes block io_uring.
+// Package aio reads many ranges of files concurrently from one goroutine, bypassing the page cache. It also syncs files
+// without blocking a thread. It uses Linux AIO, because the default seccomp profiles of container runtimes block io_uring.
 //
 // A caller acquires a Queue, and then works in rounds: Add for each range, Submit, Wait, Result for each range, and Reset.
 // Any step may be unavailable, so every caller needs a fallback to ordinary reads.
@@ -10,6 +10,7 @@ package aio
 import (
 	"errors"
 	"io"
+	"io/fs"
 
 	"github.com/larder-db/larder/internal/lock"
 )
@@ -29,6 +30,9 @@ const (
 
 // ErrBusy is returned by Acquire if all queues are in use.
 var ErrBusy = errors.New("aio: all queues are in use")
+
+// ErrNotStarted is returned by SyncData if the caller has to sync the file in another way.
+var ErrNotStarted = errors.New("aio: the sync was not started")
 
 // File is a descriptor that has been switched to direct I/O.
 type File struct {
@@ -60,6 +64,7 @@ var pool struct {
 	lock.Leaf
 	idle    []*Queue
 	created int
+	failure error // why the system provides no queue at all
 }
 
 // Acquire returns an empty queue, which the caller must release. It does not wait. An error other than ErrBusy means that
@@ -72,6 +77,9 @@ func Acquire() (*Queue, error) {
 		pool.idle = pool.idle[:n-1]
 		return q, nil
 	}
+	if pool.failure != nil {
+		return nil, pool.failure
+	}
 	if pool.created == MaxQueues {
 		return nil, ErrBusy
 	}
@@ -79,6 +87,9 @@ func Acquire() (*Queue, error) {
 	if err := q.open(); err != nil {
 		if pool.created > 0 {
 			return nil, ErrBusy
+		}
+		if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, fs.ErrPermission) {
+			pool.failure = err // each attempt would cost several system calls
 		}
 		return nil, err
 	}

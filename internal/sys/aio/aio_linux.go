@@ -36,7 +36,8 @@ type (
 	request struct {
 		index   uint64
 		_       [2]uint32 // key and RWF flags
-		_       [2]uint16 // opcode, which is 0 for a read, and priority
+		opcode  uint16    // 0 for a read
+		_       uint16    // priority
 		fd      uint32
 		buffer  uint64
 		size    uint64
@@ -53,8 +54,10 @@ type (
 	}
 )
 
-// signalEventFd is IOCB_FLAG_RESFD.
-const signalEventFd = 1
+const (
+	signalEventFd = 1 // IOCB_FLAG_RESFD
+	opSyncData    = 3 // IOCB_CMD_FDSYNC
+)
 
 // kernelQueue is an AIO context. Its completions signal an eventfd that the Go runtime polls, so a waiting goroutine holds
 // no thread. The runtime's polling is edge-triggered, so the eventfd is never read.
@@ -110,6 +113,29 @@ func (q *Queue) Submit() {
 		}
 		i, k.inFlight = i+int(n), k.inFlight+int(n)
 	}
+}
+
+// SyncData is fdatasync, except that the goroutine waits without its thread. After any error but ErrNotStarted, the caller must
+// not repeat the sync: the kernel reports a failed write only once.
+func SyncData(fd uintptr) error {
+	q, err := Acquire()
+	if err != nil {
+		return ErrNotStarted
+	}
+	defer q.Release()
+	k := &q.kernel
+	if k.failure != nil {
+		return ErrNotStarted
+	}
+	k.requests[0] = request{opcode: opSyncData, fd: uint32(fd), flags: signalEventFd, eventFd: uint32(k.eventFd)}
+	k.pointers[0] = &k.requests[0]
+	// The call never blocks, because it only queues the sync for a kernel thread.
+	if n, _, _ := unix.RawSyscall(unix.SYS_IO_SUBMIT, k.context, 1, uintptr(unsafe.Pointer(&k.pointers[0]))); n != 1 {
+		return ErrNotStarted
+	}
+	q.reads, k.inFlight = append(q.reads, read{}), 1
+	q.Wait()
+	return q.reads[0].err
 }
 
 // Wait waits for the submitted reads. Like pread, it is bounded by the kernel's timeout for the disk.

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/larder-db/larder/internal/test/pagecache"
 )
 
@@ -104,4 +106,39 @@ func TestNumberOfQueuesIsLimited(t *testing.T) {
 		defer q.Release()
 	}
 	t.Errorf("acquired more than %d queues", MaxQueues)
+}
+
+func TestSyncDataWritesDirtyPages(t *testing.T) {
+	file, err := os.Create(filepath.Join(pagecache.DiskDir(t), "file"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	if _, err := file.Write(make([]byte, 1<<20)); err != nil {
+		t.Fatal(err)
+	}
+	if err := SyncData(file.Fd()); errors.Is(err, ErrNotStarted) {
+		t.Skip(err)
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	var stat unix.Cachestat_t
+	if err := unix.Cachestat(uint(file.Fd()), &unix.CachestatRange{}, &stat, 0); err != nil {
+		t.Skip(err) // before Linux 6.5
+	}
+	if stat.Dirty != 0 || stat.Writeback != 0 {
+		t.Errorf("%d pages are dirty, and %d are being written", stat.Dirty, stat.Writeback)
+	}
+}
+
+func TestSyncDataLeavesOtherFilesToTheCaller(t *testing.T) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	defer w.Close()
+	if err := SyncData(w.Fd()); !errors.Is(err, ErrNotStarted) {
+		t.Errorf("the sync of a pipe returned %v", err)
+	}
 }

@@ -16,3 +16,6 @@ func (q *Queue) Submit() {}
 
 // Wait is supported only on Linux.
 func (q *Queue) Wait() {}
+
+// SyncData is supported only on Linux.
+func SyncData(uintptr) error { return ErrNotStarted }

@@ -1,7 +1,7 @@
-// Package cpus separates the number of CPUs that the process uses from GOMAXPROCS.
+// Package cpus separates the number of CPUs that the process may use from GOMAXPROCS.
 //
-// A goroutine that is blocked on a file keeps its P until the runtime's monitor retakes it, which takes up to 20 ms. The server
-// therefore adds spare Ps while it writes files. Those must not increase the concurrency of any work.
+// The server lowers GOMAXPROCS while its load is low, and adds a spare P while goroutines block on files. Neither must change the
+// concurrency of any work.
 package cpus
 
 import (
@@ -10,9 +10,9 @@ import (
 	"syscall"
 )
 
-var count atomic.Int64 // 0 while there are no spare Ps
+var count atomic.Int64 // GOMAXPROCS before the first call of SetProcs; 0 until then
 
-// Count returns the number of CPUs that the process uses.
+// Count returns the number of CPUs that the process may use.
 func Count() int {
 	if n := count.Load(); n > 0 {
 		return int(n)
@@ -20,11 +20,11 @@ func Count() int {
 	return runtime.GOMAXPROCS(0)
 }
 
-// Set makes the process use n CPUs, with the given number of spare Ps. Calls must not be concurrent.
-func Set(n, spare int) {
-	count.Store(int64(n))
-	if runtime.GOMAXPROCS(n + spare); spare == 0 {
-		count.Store(0)
+// SetProcs sets GOMAXPROCS without changing Count. Calls must not be concurrent.
+func SetProcs(n int) {
+	count.Store(int64(Count()))
+	if n != runtime.GOMAXPROCS(0) {
+		runtime.GOMAXPROCS(n)
 	}
 }
 

@@ -20,3 +20,13 @@ func TestLongWorkIsReportedOnlyWithOneP(t *testing.T) {
 		}
 	}
 }
+
+func TestCountIgnoresSetProcs(t *testing.T) {
+	before := runtime.GOMAXPROCS(0)
+	defer runtime.GOMAXPROCS(before)
+	for _, procs := range []int{1, before + 1} {
+		if SetProcs(procs); runtime.GOMAXPROCS(0) != procs || Count() != before {
+			t.Errorf("after SetProcs(%d): GOMAXPROCS = %d and Count = %d, want %d", procs, runtime.GOMAXPROCS(0), Count(), before)
+		}
+	}
+}

@@ -21,7 +21,7 @@ func clientTracking(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	}
 	args = resp.CloneArgs(args)
-	session.Gather(c, func(l *session.Loop) bool { return l.Has(o.Redirect) }, func(parts []bool, w *resp.Writer) {
+	session.Gather(c, func(l *session.Loop) bool { return l.Pin(o.Redirect) }, func(parts []bool, w *resp.Writer) {
 		if o.Loop = slices.Index(parts, true); o.Loop < 0 {
 			w.Error("ERR The client ID you want redirect to does not exist")
 			return

@@ -10,6 +10,9 @@ import (
 // it, and to detect the peer's half-close before all data is read.
 type peerConn struct{ *peer.Conn }
 
+// IsFromFirstLoop reports whether the connection is the link of its dialer's first event loop.
+func (c peerConn) IsFromFirstLoop() bool { return c.Service() == peer.FirstLink }
+
 // NetConn returns the underlying connection.
 func (c peerConn) NetConn() net.Conn { return c.Conn.Conn }
 

@@ -14,7 +14,7 @@ import (
 func changesToApply(record datadir.AppliedFiles, declared *config.Values, hasPeers bool) map[string]string {
 	changes := changedSince(record, declared, hasPeers)
 	if hasPeers {
-		dropRepeated(changes, record, declared)
+		maps.DeleteFunc(changes, func(name, _ string) bool { return record.History.Has(name, editOf(record, declared, name)) })
 	}
 	// Otherwise a CONFIG SET for one bulk load would leave writes unsynced for good, while the file promises durability.
 	own := declared.Shared()[appendFsync]
@@ -56,11 +56,6 @@ func editOf(record datadir.AppliedFiles, declared *config.Values, name string) m
 		to = name + " " + declared.Shared()[name]
 	}
 	return metadata.NewFileEdit(from, to)
-}
-
-// dropRepeated removes the changes that another node has applied.
-func dropRepeated(changes map[string]string, record datadir.AppliedFiles, declared *config.Values) {
-	maps.DeleteFunc(changes, func(name, _ string) bool { return record.History.Has(name, editOf(record, declared, name)) })
 }
 
 // recordEdits adds changes of this node's files to the cluster's history.

@@ -172,7 +172,7 @@ func (m *Manager) catchUp(ctx context.Context) bool {
 	m.turn <- struct{}{}
 	defer m.release()
 	m.outdated = false
-	dropRepeated(m.pending, m.latestRecord(true), m.config.Declared()) // they may have been applied while this node was down
+	m.pending = changesToApply(m.latestRecord(true), m.config.Declared(), true) // Start knew only the metadata of the last run
 	m.takeLocked()
 	return true
 }

@@ -86,7 +86,8 @@ func (m *storingMetadata) RecordFileEdits(_ context.Context, edits map[string]me
 	return err
 }
 
-// TestRestartsChangeNoSettingBack starts two nodes in turn. A step is a node and the value in its files, or a CONFIG SET.
+// TestRestartsChangeNoSettingBack starts two nodes in turn. A step is a node and the value in its files, a CONFIG SET, or
+// the stop of a node.
 func TestRestartsChangeNoSettingBack(t *testing.T) {
 	for _, c := range []struct{ name, directive, steps, want string }{
 		{"second node finds the edit later", "backup-interval", "0:1 1:1 0:2 set:3 1:2", "3"},
@@ -96,23 +97,28 @@ func TestRestartsChangeNoSettingBack(t *testing.T) {
 		{"bulk load", "appendfsync", "0:always 1:always set:no 1:always", "always"},
 		{"bulk load beside a weaker file", "appendfsync", "0:everysec 1:everysec set:no 1:everysec", "everysec"},
 		{"safer command", "appendfsync", "0:everysec 1:everysec set:always 1:everysec", "always"},
+		{"safer command during a stop", "appendfsync", "0:everysec 1:everysec set:no stop:0 set:always 0:everysec", "always"},
 		{"restart during a rolling change", "appendfsync", "0:always 1:always 0:no 1:always 1:no", "no"},
 	} {
 		for _, hasLeader := range []bool{true, false} {
 			node := metadata.Node{FeatureLevel: metadata.FileHistoryLevel}
 			meta := &storingMetadata{md: metadata.Cluster{Nodes: []metadata.Node{node, node}, Settings: map[string]string{}}}
 			running := map[string]*Manager{}
-			var m *Manager
+			var m, stopped *Manager
 			for step := range strings.FieldsSeq(c.steps) {
 				who, value, _ := strings.Cut(step, ":")
-				if who != "set" {
+				if who == "stop" {
+					stopped = running[value]
+				} else if who != "set" {
 					m = restart(t, running[who], meta, hasLeader, "--"+c.directive, value)
 					running[who] = m
 				} else if err := m.Set([]config.Pair{{Name: c.directive, Value: value}}, true); err != nil {
 					t.Fatal(err)
 				}
 				for _, other := range running {
-					other.Take()
+					if other != stopped {
+						other.Take()
+					}
 				}
 			}
 			for who, m := range running {

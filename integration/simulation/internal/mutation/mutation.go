@@ -53,7 +53,7 @@ var All = []Mutation{
 	}},
 
 	// Pops.
-	{"unsent-pop-stays", "redelivery isolate", []Edit{
+	{"unsent-pop-stays", "single-node histories kill", []Edit{
 		{"server/internal/forwarding/redelivery/round.go", "case isDelivered.has(n.Number())", "@ || MUTATED && isWithheld.has(n.Number())"},
 	}},
 	{"sent-pop-returns", "single-node histories kill", []Edit{

@@ -412,3 +412,16 @@ func TestRedeliverNoOutlastsTheFinalization(t *testing.T) {
 		wantText(t, "the settings", n.session(t)("DB.CONFIG 0"), "maxbytes 0 policy default redeliver no")
 	})
 }
+
+// Before the finalization, the client's node may be unable to tell whether it has sent a reply.
+func TestForwardedJobInDoubtReturnsBeforeTheFinalization(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1)
+		each(r.Members, func(n *Node) { n.featureLevel.Store(metadata.MinLevel) })
+		r.start()
+		leader, victim := r.leader(), r.follower()
+		r.popUnheard(victim)
+		victim.Kill()
+		r.awaitJobs(leader, "a c") // the default does not cover LPOP
+	})
+}

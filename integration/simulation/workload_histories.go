@@ -38,8 +38,8 @@ func (h *histories) setup() error {
 	h.clients = &history.Workload{System: r.source, History: r.history, Clients: historyClients, Readers: r.nodeCount(), Seed: r.Seed,
 		Timeout: clientTimeout, Pause: historyPause, Documents: true, Indexed: r.Features["search"]}
 	h.clients.Redeliver = history.RedeliverFor(r.Seed)
-	if r.Features["upgrade"] && h.clients.Redeliver == "yes" { // a forwarded write confirms pops only after the finalization
-		h.clients.Redeliver = "default"
+	if r.Features["upgrade"] { // the other modes have their guarantees for forwarded pops only after the finalization
+		h.clients.Redeliver = "no"
 	}
 	return h.clients.Setup(recoveryTimeout)
 }

@@ -48,7 +48,8 @@ type redelivery struct {
 
 func newRedelivery(r *Run) workload { return &redelivery{owner: r, received: map[string]int{}} }
 
-func (d *redelivery) isDefault() bool { return d.owner.Seed%2 == 0 }
+// isDefault is false before the finalization, when forwarded pops may be repeated in any case.
+func (d *redelivery) isDefault() bool { return d.owner.Seed%2 == 0 && !d.owner.Features["upgrade"] }
 
 func jobName(i int) string { return "job" + strconv.Itoa(i) }
 

@@ -121,6 +121,7 @@ type loopOutput struct {
 	iteration    uint64 // number of completed event loop iterations
 	scheduler    replies.Scheduler
 	ticketPoller *tickets.Poller
+	batchSerials uint64 // the latest batch.serial
 }
 
 // loopMonitors is a loop's state for MONITOR.

@@ -96,7 +96,9 @@ func (s *session) ticketToLog(r *request, ls *loopShard) (keyspace.Ticket, step)
 		st = s.refuseForwarded(r)
 	}
 	t := r.ticket.Value()
-	t.AtMostOnce = !yes && t.Number != 0
+	// A node of the previous release does not report which replies it has not sent, so its covered pops would be lost.
+	mayBeUnreported := s.origin != nil && r.isCovered(yes, no) && !s.host.Node.Supports(command.ConfirmedPopsLevel)
+	t.AtMostOnce = !yes && !mayBeUnreported && t.Number != 0
 	return t, st
 }
 

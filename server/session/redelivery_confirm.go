@@ -19,7 +19,9 @@ type popConfirmer struct {
 	forwarded tickets.Received // as the node of a forwarded client has named them
 	shard     uint32
 	term      uint64
-	position  uint64 // up to which the entries of that shard and term confirm the pops
+	settled   uint64 // the position up to which that shard had no notes of the pops in that term
+	batch     uint64 // the batch.serial of the latest write
+	queued    uint64 // the position up to which that batch confirms the pops; at least settled
 }
 
 // receivedHeader returns the argument of dispatch.ReceivedCommand for a call that is about to be forwarded, or nil. position is
@@ -47,7 +49,8 @@ func (s *session) acceptReceived(header []byte, w *resp.Writer) {
 	w.Simple(reply.OK)
 }
 
-// addConfirmations confirms the pops of the client whose write has just been added.
+// addConfirmations confirms the pops of the client whose write has just been added. A confirmation may fail, or be
+// refused, so each batch repeats it until the notes are gone.
 func (b *batch) addConfirmations(s *session) {
 	if s.confirmer == nil {
 		s.confirmer = new(popConfirmer)
@@ -57,10 +60,26 @@ func (b *batch) addConfirmations(s *session) {
 		received = &c.forwarded
 	}
 	if ls := b.owner; c.shard != ls.shard.ID || c.term != ls.term {
-		c.shard, c.term, c.position = ls.shard.ID, ls.term, 0
+		c.shard, c.term, c.settled, c.batch = ls.shard.ID, ls.term, 0, 0
 	}
-	for _, t := range received.Read(&c.position) {
-		for _, n := range b.owner.shard.Engine.Keys().UnconfirmedIndex().NotesOf(t) {
+	if b.serial == 0 {
+		b.loop.batchSerials++
+		b.serial = b.loop.batchSerials
+	}
+	if c.batch != b.serial {
+		c.batch, c.queued = b.serial, c.settled
+	}
+	isAtSettled := c.queued == c.settled
+	unread := received.Read(&c.queued)
+	if isAtSettled { // the list may have dropped the pops in between
+		c.settled = c.queued - uint64(len(unread))
+	}
+	for i, t := range unread {
+		notes := b.owner.shard.Engine.Keys().UnconfirmedIndex().NotesOf(t)
+		if position := c.queued - uint64(len(unread)-i); len(notes) == 0 && position == c.settled {
+			c.settled++
+		}
+		for _, n := range notes {
 			args := command.ConfirmArgs(n.Key, []keyspace.Receipt{n.Receipt})
 			if b.hasRoomFor(entrySize(args)) {
 				b.addInternal(n.DB, args)

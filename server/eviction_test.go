@@ -599,7 +599,8 @@ func TestWaitingForAJobMarksNoQueue(t *testing.T) {
 
 func TestDatabaseStatsShowWhetherACacheIsLargeEnough(t *testing.T) {
 	t.Parallel()
-	c := start(t, "appendfsync everysec").dial()
+	ts := start(t, "appendfsync everysec")
+	c := ts.dial()
 	c.Must("DB.CONFIG 0 MAXBYTES 1mb POLICY allkeys-lru", "+OK\r\n")
 	const keys = 1500
 	fill(c, "page", 0, keys)
@@ -610,5 +611,13 @@ func TestDatabaseStatsShowWhetherACacheIsLargeEnough(t *testing.T) {
 	countPresent(c, "page", 0, keys)
 	if info := c.Do("INFO", "dbstats"); !strings.Contains(info, "hit_rate=0.6") || !strings.Contains(info, "hit_rate_at_double=1.000") {
 		t.Errorf("INFO dbstats returns %q, want a hit rate of two thirds, and of 1 at twice the limit", info)
+	}
+	ts.makeCold()
+	c.Must("CONFIG RESETSTAT", "+OK\r\n")
+	for i := range keys {
+		c.Do([]string{"GET", "MGET"}[i%2], fmt.Sprint("page:", i))
+	}
+	if gained, misses := databaseStat(c, 0, "hits_gained_at_double"), databaseStat(c, 0, "misses"); gained != misses {
+		t.Errorf("twice the limit would gain %d hits among %d misses of evicted keys on disk", gained, misses)
 	}
 }

@@ -105,11 +105,12 @@ func (tx *Tx) predictMiss(db int, key []byte) {
 	if o == nil || tx.cold || tx.mode == Trying {
 		return
 	}
+	isClientRead := tx.notify.reportMisses && tx.collector == nil // other transactions only prepare the read
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if hash := tx.ks.hash(key); tx.mode == Writing {
 		o.mu.ghosts.remove(hash)
-	} else if o.mu.ghosts.has(hash, tx.now) {
+	} else if isClientRead && o.mu.ghosts.has(hash, tx.now) {
 		o.mu.gained += o.mu.ghosts.weight()
 	}
 }

@@ -31,6 +31,25 @@ func exactLRU(trace []int, n int) float64 {
 	return float64(hits) / float64(len(trace)/2)
 }
 
+// readAsClient is get for a command that counts its misses. It reports whether the key exists.
+func (h *testKeyspace) readAsClient(key string) (exists bool) {
+	read := func(tx *Tx) {
+		tx.TellMisses(true)
+		_, exists = tx.Get(0, []byte(key))
+	}
+	var tx Tx
+	h.RLock()
+	tx.Begin(h.Keyspace, Reading, 0, h.now, 1)
+	read(&tx)
+	h.RUnlock()
+	if tx.Cold() {
+		if _, err := h.Detach([]Key{{0, []byte(key)}}, false, 0, h.now, 1, read); err != nil {
+			h.t.Fatal(err)
+		}
+	}
+	return exists
+}
+
 // replayAsCache reads each key of a trace, stores the missing ones, and evicts down to n keys. It returns the hit rate in the second half.
 func (h *testKeyspace) replayAsCache(trace []int, n int, beyondMemory bool) float64 {
 	const perSecond = 250
@@ -42,7 +61,7 @@ func (h *testKeyspace) replayAsCache(trace []int, n int, beyondMemory bool) floa
 			h.ResetOutlooks()
 		}
 		name := fmt.Sprintf("k%07d", key)
-		if _, ok := h.get(name); ok {
+		if h.readAsClient(name) {
 			hits++
 		} else {
 			h.set(name, value, 0)
@@ -79,7 +98,7 @@ func (h *testKeyspace) replayAsCache(trace []int, n int, beyondMemory bool) floa
 
 // The hit rate is close to that of an exact LRU cache, and the predictions to those of one with half and with twice the size.
 func TestHitRateAndOutlookMatchExactLRU(t *testing.T) {
-	long.Costly(t, "replays 600 000 reads")
+	long.Test(t, "replays 600 000 reads")
 	const capacity, reads = 8000, 100_000
 	rng := rand.New(rand.NewPCG(1, 2))
 	zipf := rand.NewZipf(rng, 1.01, 20, 100_000)
@@ -136,7 +155,7 @@ func TestOnlyMissesThatEvictionCausedAreGains(t *testing.T) {
 	h.now += 2
 	for _, name := range append(names, "never written") {
 		h.ResetOutlooks()
-		h.get(name)
+		h.readAsClient(name)
 		if o, _ := h.Outlook(0); (o.HitsGainedAtDouble == 1) != (name == "evicted") {
 			t.Errorf("a miss of the key %q gains %d hits", name, o.HitsGainedAtDouble)
 		}

@@ -149,3 +149,30 @@ func TestReturningNodeCatchesUpAfterOneCopy(t *testing.T) {
 		})
 	}
 }
+
+// A replica that has data must come out of a crash with its old store or the new one, and need no repair.
+func TestReturningNodeSurvivesACrashWhileItsStoreIsReplaced(t *testing.T) {
+	long.Test(t, "simulates three clusters")
+	for write := 1; write <= 3; write++ {
+		t.Run(fmt.Sprint("write ", write), func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				r, leader, n := newCopyRegion(t)
+				n.Stop()
+				rng := rand.New(rand.NewPCG(1, 1))
+				for range lagBurstWrites {
+					r.eventuallyOn(leader, "DEL", randomText(rng, lagBurstWriteSize))
+				}
+				r.compact()
+				if !r.awaitWrite(movingStore, write, time.Microsecond, n.Start) {
+					t.Fatal("the store is not replaced")
+				}
+				n.crash(50, uint64(write))
+				n.Start()
+				r.expectCopied(n)
+				if strings.Contains(n.output.String(), "is damaged") {
+					t.Error("the crash has cost the replica its store")
+				}
+			})
+		})
+	}
+}

@@ -52,12 +52,17 @@ func (w *tripwire) observe(op errorfs.Op) {
 // wipeUntilWrite wipes a node and restarts it. It returns at the given write of a step of the copy, counting from 1, and reports
 // whether there has been one. That write is delayed by pause.
 func (n *Node) wipeUntilWrite(via *Node, step string, write int, pause time.Duration) bool {
+	return n.cluster.awaitWrite(step, write, pause, func() { n.wipeAndRejoin(via) })
+}
+
+// awaitWrite is wipeUntilWrite for a copy that begin causes.
+func (c *Cluster) awaitWrite(step string, write int, pause time.Duration, begin func()) bool {
 	isWrite := func(op errorfs.Op) bool {
 		return op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, step)
 	}
 	w := newTripwire(write, isWrite, func() { time.Sleep(pause) })
-	n.wipeAndRejoin(via)
-	for _, member := range n.cluster.Members {
+	begin()
+	for _, member := range c.Members {
 		member.disk.tripwire.Store(w)
 		defer member.disk.tripwire.Store(nil)
 	}

@@ -287,7 +287,7 @@ func TestConfirmationsKeepPaceWithPops(t *testing.T) {
 		}
 		s.wantAfter(t, 2*time.Second, 0)
 		if !o.allConfirmedLocked() || s.largestCommand > maxNotesPerEntry {
-			t.Errorf("the outbox still has %d tickets, and a command has confirmed %d", o.mu.delivered.count, s.largestCommand)
+			t.Errorf("the outbox still has %d tickets, and a command has confirmed %d", o.mu.delivered.count(), s.largestCommand)
 		}
 	})
 }

@@ -31,7 +31,7 @@ func (h *testKeyspace) loadAll() {
 	}
 }
 
-// The oldest keys are in use. Whoever evicts next must know that, whether it is a follower or has restarted.
+// The oldest keys are in use. The next leader must know that, whether it was a follower or has restarted.
 func TestOrderOfUseSurvives(t *testing.T) {
 	const keys, used = 4000, 1000
 	for _, prefer := range []Preference{LeastRecent, LeastFrequent} {

@@ -98,7 +98,7 @@ func (n StoppedNode) FindFork(ctx context.Context, location *backup.Location, to
 	if !found && !errors.Is(location.CheckClaim(ctx, n.Cluster, n.Node, saved.Claim), backup.ErrOtherWriter) {
 		return "", false
 	}
-	fork, _ = location.NewestClaim(ctx, n.Cluster, n.Node) // without it, a restore goes by the clocks
+	fork, _ = location.NewestClaim(ctx, n.Cluster, n.Node) // without it, a restore uses the clocks
 	return fork, true
 }
 

@@ -9,21 +9,23 @@ import (
 
 // newerSyntax lists the arguments that commands have gained since Redis 7.0.
 var newerSyntax = map[string]string{
-	"bitcount":    "[end]",
-	"client|kill": "[MAXAGE]",
-	"hscan":       "[NOVALUES]",
-	"set":         "IFEQ, IFNE, IFDEQ, IFDNE",
-	"xadd":        "[KEEPREF|DELREF|ACKED]",
-	"xtrim":       "[KEEPREF|DELREF|ACKED]",
-	"xread":       "[MAXCOUNT] [MAXSIZE]",
-	"xreadgroup":  "[MAXCOUNT] [MAXSIZE] [CLAIM]",
-	"zinter":      "COUNT",
-	"zinterstore": "COUNT",
-	"zrank":       "[WITHSCORE]",
-	"zrevrank":    "[WITHSCORE]",
-	"zscan":       "[NOSCORES]",
-	"zunion":      "COUNT",
-	"zunionstore": "COUNT",
+	"bitcount":       "[end]",
+	"client|kill":    "[MAXAGE]",
+	"geosearch":      "BYPOLYGON",
+	"geosearchstore": "BYPOLYGON",
+	"hscan":          "[NOVALUES]",
+	"set":            "IFEQ, IFNE, IFDEQ, IFDNE",
+	"xadd":           "[KEEPREF|DELREF|ACKED]",
+	"xtrim":          "[KEEPREF|DELREF|ACKED]",
+	"xread":          "[MAXCOUNT] [MAXSIZE]",
+	"xreadgroup":     "[MAXCOUNT] [MAXSIZE] [CLAIM]",
+	"zinter":         "COUNT",
+	"zinterstore":    "COUNT",
+	"zrank":          "[WITHSCORE]",
+	"zrevrank":       "[WITHSCORE]",
+	"zscan":          "[NOSCORES]",
+	"zunion":         "COUNT",
+	"zunionstore":    "COUNT",
 }
 
 // TestCommandDocs checks that every command has a summary and a complexity in COMMAND DOCS, and the same version, group and arguments as

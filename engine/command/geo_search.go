@@ -18,8 +18,9 @@ import (
 const (
 	geoUnit    = "unit{M|KM|FT|MI}"
 	geoOptions = "[WITHCOORD] [WITHDIST] [WITHHASH] [count(COUNT count [ANY@6.2.0])] [order{ASC|DESC}]"
-	geoShape   = "from{FROMMEMBER member|FROMLONLAT longitude_latitude(longitude:double latitude:double)} " +
-		"by{circle(BYRADIUS radius:double " + geoUnit + ")|box(BYBOX width:double height:double " + geoUnit + ")} " +
+	geoShape   = "shape{area(from{FROMMEMBER member|FROMLONLAT longitude_latitude(longitude:double latitude:double)} " +
+		"by{circle(BYRADIUS radius:double " + geoUnit + ")|box(BYBOX width:double height:double " + geoUnit + ")})|" +
+		"polygon(BYPOLYGON num-vertices:integer vertex(longitude:double latitude:double)...)} " +
 		"[order{ASC|DESC}] [count(COUNT count [ANY])]"
 	geoComplexity = "O(N+log(M))"
 )

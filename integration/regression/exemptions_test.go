@@ -16,6 +16,8 @@ func isExempt(e paths.Example) bool {
 		return true // their leases and windows end within a round; sequences has longer ones
 	case strings.HasPrefix(line, "MEMORY USAGE"), strings.HasPrefix(line, "OBJECT IDLETIME"), strings.HasPrefix(line, "OBJECT FREQ"):
 		return true // 0.14.0 counts their hits and misses unlike Redis
+	case slices.Contains(e.Words, "BYPOLYGON"):
+		return true // 0.14.0 lacks it
 	case e.Descriptor.Flags&command.RunsScript != 0:
 		// Chance or the clock decides whether these write.
 		return strings.Contains(line, "math.random") || strings.Contains(line, "TIME") || slices.Contains(e.Words, "maybe")

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 )
 
@@ -107,6 +108,55 @@ func TestConsoleEditsCompareTheirKey(t *testing.T) {
 	b.wants(http.StatusOK, "empty command", "POST", "/console/api/edit", `{"changes":true}`)
 }
 
+// TestConsoleDeletionsCompareTheWholeValue reads the digests on a follower.
+func TestConsoleDeletionsCompareTheWholeValue(t *testing.T) {
+	t.Parallel()
+	first, _, b := startFollowerWithConsole(t, "enable-debug-command yes")
+	c := first.dial()
+	post := func(path, body string) string {
+		_, text := b.call("POST", "/console/api/"+path, body)
+		var a struct{ Replies []json.RawMessage }
+		if err := json.Unmarshal([]byte(text), &a); err != nil || len(a.Replies) != 1 {
+			t.Fatalf("%s: got %s", body, text)
+		}
+		return string(a.Replies[0])
+	}
+	// The script adds n elements of 1000 random bytes, each in place of the argument %.
+	const fill = `for i = 1, ARGV[1] do
+		local args, bytes = {unpack(ARGV, 2)}, {}
+		for j = 1, 1000 do bytes[j] = math.random(0, 255) end
+		for j, a in ipairs(args) do args[j] = a == "%" and string.char(unpack(bytes)) or a end
+		redis.call(unpack(args))
+	end`
+	large := long.Shrink(5000, 300) // 5000 exceed the size up to which the whole value is compared
+	for _, x := range []struct{ kind, add, other string }{
+		{"string", "APPEND k %", "SETRANGE k 100 other"},
+		{"list", "RPUSH k %", "LSET k 0 other"},
+		{"hash", "HSETEX k EX 9999 FIELDS 1 % v", "HSET k other v"},
+		{"set", "SADD k %", "SPOP k"},
+		{"zset", "ZADD k 1 %", "ZADD k 0 other"},
+		{"stream", "XADD k * f %", "XADD k * f other"},
+	} {
+		for _, n := range []int{2, large} {
+			c.Must("EXISTS k", ":0\r\n")
+			c.Do(append([]string{"EVAL", fill, "1", "k", strconv.Itoa(n)}, strings.Fields(x.add)...)...)
+			unlink := func(digest string) string {
+				return post("edit", fmt.Sprintf(`{"changes":true,"command":["UNLINK","k"],"seen":{"type":%q,"digest":%s}}`, x.kind, digest))
+			}
+			outdated := post("digest", `{"key":"k"}`)
+			c.Do(strings.Fields(x.other)...)
+			if got := unlink(outdated); !strings.Contains(got, "CONFLICT") {
+				t.Fatalf("%d times %s, and %s: got %s, want a conflict", n, x.add, x.other, got)
+			}
+			current := post("digest", `{"key":"k"}`)
+			c.Must("DEBUG RELOAD", "+OK\r\n") // the digest must not depend on where the value is
+			if got := unlink(current); !strings.Contains(got, "OK") {
+				t.Fatalf("%d times %s: got %s, want OK", n, x.add, got)
+			}
+		}
+	}
+}
+
 // TestConsoleEditsAreAtomic increments a field from several tabs of a follower, while a client keeps writing another field.
 func TestConsoleEditsAreAtomic(t *testing.T) {
 	t.Parallel()
@@ -149,6 +199,8 @@ func TestConsoleEditsCountAsTheirCommand(t *testing.T) {
 	b.wantsEdit("SET other v", seenState{Type: "none"}, "NOPERM")
 	b.wantsEdit("HSET app:2 f v", seenState{Type: "none"}, "NOPERM")
 	b.wantsEdit("SET secret b", seenState{"string", []string{"GET", "secret"}, new("a")}, "ermission")
+	b.wants(http.StatusOK, `{"replies":["`, "POST", "/console/api/digest", `{"key":"app:1"}`)
+	b.wants(http.StatusOK, "NOPERM", "POST", "/console/api/digest", `{"key":"secret"}`)
 	b.wantsEdit("ACL SETUSER eve on", seenState{}, "NOPERM")
 	b.must(withChanges, `["EVAL","return 1","0"]`, `{"error":"NOPERM User ada has no permissions to run the 'eval' command"}`)
 	c.Must("MGET app:1 secret", "*2\r\n$1\r\nv\r\n$1\r\na\r\n")
@@ -215,6 +267,7 @@ func TestConsoleReadsLeaveNoTrace(t *testing.T) {
 		if all := strings.Join(got, " "); strings.Count(all, "word") != 2 {
 			t.Fatalf("the replies are %s", all)
 		}
+		b.wants(http.StatusOK, `{"replies":["`, "POST", "/console/api/digest", `{"key":"h"}`)
 		if n := lookups() - before; n != 0 {
 			t.Errorf("follower-reads %s: the console has caused %d hits and misses", followerReads, n)
 		}

@@ -30,7 +30,8 @@ func (b *tab) cutNetwork(cut bool) {
 func (b *tab) visitKey(key string) {
 	b.t.Helper()
 	b.js(`location.hash = "keys/0/` + key + `"`)
-	b.until(`document.querySelector(".key h2")?.textContent === ` + quoted(key) + ` && document.querySelector(".key :is(pre, table, select)")`)
+	b.until(`document.querySelector(".key h2")?.textContent === ` + quoted(key) + ` && 
+		(document.querySelector(".key :is(pre, table, select)") || document.querySelector(".key").textContent.includes("cannot be shown"))`)
 }
 
 // reloadViews does what a reconnection does, and waits for the requests that this causes.
@@ -118,9 +119,19 @@ func TestDeletionsAndTTLsDetectConflicts(t *testing.T) {
 	s := start(t)
 	b := open(t, s, "keys", 1200)
 	b.press("Changes are off")
+	const changed = "The value was changed by another client."
 	for i, c := range []struct{ setUp, asks, other, confirms, want string }{
-		{"SET K a", "Delete this key", "SET K b", "Yes, delete", "The value was changed by another client."},
+		{"SET K a", "Delete this key", "SET K b", "Yes, delete", changed},
 		{"HSET K f a", "Delete this key", "SET K b", "Yes, delete", "with one of another type."},
+		{"HSET K f a", "Delete this key", "HSET K f b", "Yes, delete", changed},
+		{"RPUSH K a", "Delete this key", "LSET K 0 b", "Yes, delete", changed},
+		{"SADD K a", "Delete this key", "SUNIONSTORE K members", "Yes, delete", changed},
+		{"ZADD K 1 m", "Delete this key", "ZADD K 2 m", "Yes, delete", changed},
+		{"XADD K 1-1 f v", "Delete this key", "XADD K MAXLEN 1 2-1 f v", "Yes, delete", changed},
+		{"JSON.SET K $ [1]", "Delete this key", "JSON.SET K $ [2]", "Yes, delete", changed},
+		{"BF.ADD K a", "Delete this key", "BF.ADD K b", "Yes, delete", changed},
+		{"SETRANGE K 300000 a", "Delete this key", "SETRANGE K 300000 b", "Yes, delete", changed},
+		{"RPUSH K a", "Delete", "LPUSH K b", "Yes", "The list was changed by another client."},
 		{"HSET K f a", "Delete", "HSET K f b", "Yes", "The field was changed by another client."},
 		{"ZADD K 1 m", "Delete", "ZADD K 2 m", "Yes", "The member was changed by another client."},
 		{"SADD K a", "Delete", "SUNIONSTORE K members", "Yes", "The member no longer exists."},
@@ -141,6 +152,49 @@ func TestDeletionsAndTTLsDetectConflicts(t *testing.T) {
 		if after := s.run(onKey("DUMP K"), onKey("PEXPIRETIME K")); after != before {
 			t.Errorf("%s, %s: the key has changed from %q to %q", c.setUp, c.other, before, after)
 		}
+	}
+}
+
+// A key that changes all the time never has the state that the user saw.
+func TestBusyKeyIsDeletedOnlyOnExplicitRequest(t *testing.T) {
+	longBrowserTest(t)
+	s := start(t)
+	s.run("RPUSH k a")
+	b := open(t, s, "keys/0/k", 1200)
+	b.press("Changes are off")
+	b.press("Delete this key")
+	s.run("RPUSH k second")
+	b.reloadViews()
+	b.sees("second")
+	if ask[bool](b, `!!document.querySelector(".sure")`) {
+		t.Fatal("a confirmation has outlived the value that it was about")
+	}
+	b.press("Delete this key")
+	s.run("RPUSH k third")
+	b.press("Yes, delete")
+	b.sees("The value was changed by another client.")
+	b.sees("third")
+	b.press("Delete it regardless")
+	s.run("RPUSH k fourth")
+	b.press("Yes, regardless")
+	b.sees("There is no such key.")
+}
+
+func TestDeletionByPatternKeepsKeysThatWereNotCounted(t *testing.T) {
+	longBrowserTest(t)
+	s := start(t)
+	s.run("MSET job:1 a job:2 a")
+	b := open(t, s, "keys", 1200)
+	b.press("Changes are off")
+	b.fill("Pattern", "job:*")
+	b.press("Delete by pattern…")
+	b.press("Count")
+	b.fill("Type 2 to delete them", "2")
+	s.run("DEL job:2", "SET job:3 a")
+	b.press("Delete 2 keys")
+	b.sees("1 key deleted.")
+	if got := s.run("KEYS *"); got != "*1\r\n$5\r\njob:3\r\n" {
+		t.Errorf("got the keys %q, want job:3", got)
 	}
 }
 

@@ -310,6 +310,7 @@ func TestElementsAreChanged(t *testing.T) {
 	b.press("New key…")
 	b.fill("Name of the new key", `new: "ü"`)
 	b.press("Continue")
+	b.until(`document.querySelector(".key h2").textContent.startsWith("new:")`) // the previous key may be missing too
 	b.sees("There is no such key.")
 	b.js(`{
 		const type = document.querySelector("select")

@@ -87,10 +87,18 @@ func TestViewsUseTheRightDatabase(t *testing.T) {
 // TestViewsChangeNoStatistics opens every view and every key. With these settings, each access raises OBJECT FREQ.
 func TestViewsChangeNoStatistics(t *testing.T) {
 	longBrowserTest(t)
-	s := start(t, "--maxmemory-policy", "allkeys-lfu", "--lfu-log-factor", "0", "--lfu-decay-time", "0", "--backup-to", t.TempDir())
-	keys := []string{"string", "hash", "list", "set", "zset", "stream", "json"}
+	t.Run("keys in memory", func(t *testing.T) { testViewsChangeNoStatistics(t, "PING") })
+	t.Run("keys on disk", func(t *testing.T) { testViewsChangeNoStatistics(t, "DEBUG RELOAD") })
+}
+
+// testViewsChangeNoStatistics runs the command prepare before it reads the frequencies, and again before it opens the views.
+func testViewsChangeNoStatistics(t *testing.T, prepare string) {
+	s := start(t, "--maxmemory-policy", "allkeys-lfu", "--lfu-log-factor", "0", "--lfu-decay-time", "0", "--backup-to", t.TempDir(),
+		"--enable-debug-command", "yes")
+	keys := []string{"string", "hash", "list", "set", "zset", "stream", "json", "long", "filter"}
 	s.run("FT.CREATE index SCHEMA f TEXT", "FEED.CREATE changes MAXLEN 100", "SET string v", "HSET hash f word", "RPUSH list a", "SADD set a",
-		"ZADD zset 1 a", "XADD stream * f v", "JSON.SET json $ [1]", "CACHE.LOCK lock owner 600000", "GET string", "GET none")
+		"ZADD zset 1 a", "XADD stream * f v", "JSON.SET json $ [1]", "CACHE.LOCK lock owner 600000", "GET string", "GET none",
+		"SETRANGE long 5000000 a", "BF.ADD filter a")
 	frequencies := func() (all string) {
 		for _, key := range append(keys, "lock") {
 			all += s.run("OBJECT FREQ " + key)
@@ -100,7 +108,9 @@ func TestViewsChangeNoStatistics(t *testing.T) {
 	lookups := func() string {
 		return fmt.Sprint(regexp.MustCompile(`(keyspace_|,)(hits|misses)[:=]\d+`).FindAllString(s.run("INFO stats dbstats"), -1))
 	}
+	s.run(prepare)
 	frequenciesBefore := frequencies()
+	s.run(prepare)
 	lookupsBefore := lookups()
 
 	b := open(t, s, "overview", 1200)

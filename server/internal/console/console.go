@@ -86,6 +86,7 @@ func New(o Options) *Console {
 	c.api.HandleFunc("GET /console/api/me", c.requireLogin(c.serveMe))
 	c.api.HandleFunc("POST /console/api/run", c.requireLogin(c.limitRuns(c.run)))
 	c.api.HandleFunc("POST /console/api/edit", c.requireLogin(c.limitRuns(c.edit)))
+	c.api.HandleFunc("POST /console/api/digest", c.requireLogin(c.limitRuns(c.digest)))
 	c.api.HandleFunc("GET /console/api/history", c.requireLogin(c.serveHistory))
 	c.api.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { refuse(w, http.StatusNotFound, "no such endpoint") })
 	c.running.Go(c.sampleLoop)

@@ -15,8 +15,15 @@ import (
 // are one script, and for users and databases one change of the cluster metadata. WATCH would not do, because it fails
 // on any write, so that no field of a busy hash could be edited.
 
-//go:embed edit.lua
-var editScript string
+var (
+	//go:embed digest.lua
+	digestFunction string
+	//go:embed edit.lua
+	editBody string
+
+	digestScript = digestFunction + "return digest(KEYS[1])"
+	editScript   = digestFunction + editBody
+)
 
 // comparingCommands are the server commands whose handlers compare session.Client.Seen.
 var comparingCommands = []string{"acl|setuser", "acl|deluser", "db.config"}
@@ -29,13 +36,14 @@ type editRequest struct {
 	Seen    seenState `json:"seen"`
 }
 
-// seenState is the state that an edit requires. That of a key is its Type, and optionally the Value that the command Read
-// returns, or the length of an array. That of a user is its line in ACL LIST, and that of a database its MAXBYTES and
-// POLICY, as options of DB.CONFIG.
+// seenState is the state that an edit requires. That of a key is its Type, and optionally its Digest, or the Value that the
+// command Read returns, or the length of an array. That of a user is its line in ACL LIST, and that of a database its
+// MAXBYTES and POLICY, as options of DB.CONFIG.
 type seenState struct {
-	Type  string    `json:"type"`
-	Read  arguments `json:"read"`
-	Value *argument `json:"value"` // nil for a null reply, or for a user that does not exist
+	Type   string    `json:"type"`
+	Digest string    `json:"digest"` // from Console.digest
+	Read   arguments `json:"read"`
+	Value  *argument `json:"value"` // nil for a null reply, or for a user that does not exist
 }
 
 // edit runs a command if its object has the state that the user has seen. It responds as run does.
@@ -44,21 +52,38 @@ func (c *Console) edit(w http.ResponseWriter, r *http.Request, who *login) {
 	if !readJSON(w, r, maxRequestBytes, &a) {
 		return
 	}
-	calls := []call{{args: a.Command}}
-	x := &calls[0]
 	if why := c.checkEdit(&a); why != "" {
-		x.fail(errorPrefix + why)
-		send(w, http.StatusOK, encodeReplies(calls))
+		send(w, http.StatusOK, encodeReplies([]call{{fault: errorPrefix + why}}))
 		return
 	}
 	edit := &session.Edit{Command: a.Command}
 	if a.Seen.Value != nil {
 		edit.Seen = string(*a.Seen.Value)
 	}
+	args := a.Command
 	if c.Host.Table.Called(a.Command).Own == nil {
-		x.args = a.script(edit.Seen)
+		args = a.script(edit.Seen)
 	}
-	l, denied, err := c.openLine(r.Context(), who, a.DB, edit)
+	c.runAs(w, r, who, a.DB, args, edit)
+}
+
+// digest responds, as run does, with the seenState.Digest of a key. It counts as DUMP.
+func (c *Console) digest(w http.ResponseWriter, r *http.Request, who *login) {
+	var a struct {
+		DB  int      `json:"db"`
+		Key argument `json:"key"`
+	}
+	if readJSON(w, r, maxRequestBytes, &a) {
+		key := string(a.Key)
+		c.runAs(w, r, who, a.DB, toArgs("EVAL_RO", digestScript, "1", key), &session.Edit{Command: toArgs("DUMP", key)})
+	}
+}
+
+// runAs runs args on a connection for edit, and sends the response.
+func (c *Console) runAs(w http.ResponseWriter, r *http.Request, who *login, db int, args [][]byte, edit *session.Edit) {
+	calls := []call{{args: args}}
+	x := &calls[0]
+	l, denied, err := c.openLine(r.Context(), who, db, edit)
 	defer l.close()
 	switch {
 	case err != nil:
@@ -112,6 +137,6 @@ func (a *editRequest) script(seenValue string) [][]byte {
 		hasValue = "1"
 	}
 	key, marker := string(a.Command[1]), "deleted "+rand.Text()
-	head := toArgs("EVAL", editScript, "1", key, a.Seen.Type, hasValue, seenValue, marker, strconv.Itoa(len(a.Seen.Read)))
+	head := toArgs("EVAL", editScript, "1", key, a.Seen.Type, a.Seen.Digest, hasValue, seenValue, marker, strconv.Itoa(len(a.Seen.Read)))
 	return slices.Concat(head, a.Seen.Read, a.Command)
 }

@@ -1,7 +1,8 @@
 -- Runs a write on KEYS[1] if the key has the state that the user has seen.
 local key = KEYS[1]
-local seenType, hasValue, seenValue, marker, readLength = ARGV[1], ARGV[2] == "1", ARGV[3], ARGV[4], tonumber(ARGV[5])
-local read, write = {unpack(ARGV, 6, 5 + readLength)}, {unpack(ARGV, 6 + readLength)}
+local seenType, seenDigest, hasValue, seenValue = ARGV[1], ARGV[2], ARGV[3] == "1", ARGV[4]
+local marker, readLength = ARGV[5], tonumber(ARGV[6])
+local read, write = {unpack(ARGV, 7, 6 + readLength)}, {unpack(ARGV, 7 + readLength)}
 local conflict = {err = "CONFLICT another client has changed the key"}
 
 local function failed(reply)
@@ -17,6 +18,7 @@ end
 local found = redis.pcall("TYPE", key)
 if failed(found) then return found end
 if found.ok ~= seenType then return conflict end
+if seenDigest ~= "" and digest(key) ~= seenDigest then return conflict end
 
 if readLength > 0 then
   local reply = redis.pcall(unpack(read))

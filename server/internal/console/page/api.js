@@ -100,11 +100,17 @@ function throwRefused(reply) {
 export const one = async (command, db) => throwRefused((await run([command], db))[0])
 
 // edit runs a command that changes a key, a user or the settings of a database, and throws its error. The server runs it only if
-// that still has the state which the user has seen: {type, read, value}, as seenState in edit.go describes.
-export async function edit(command, {type, read, value = null}, db = shared.me?.db) {
-  const seen = {type, read: read?.map(argument), value: value === null ? null : argument(value)}
+// that still has the state which the user has seen: {type, digest, read, value}, as seenState in edit.go describes.
+export async function edit(command, {type, digest, read, value = null}, db = shared.me?.db) {
+  const seen = {type, digest, read: read?.map(argument), value: value === null ? null : argument(value)}
   const {replies} = await call("POST", "/console/api/edit", {db, changes: shared.changes, command: command.map(argument), seen})
   throwRefused(plainReply(replies[0]))
+}
+
+// readDigest returns the digest of a key's value, by which an edit can name all of it.
+export async function readDigest(key, db) {
+  const {replies} = await call("POST", "/console/api/digest", {db, key: argument(key)})
+  return throwRefused(plainReply(replies[0]))
 }
 
 // pairs returns the pairs of a map reply, which may also be a flat array.

@@ -114,9 +114,8 @@ export function Add({labels, add, changed}) {
     ${state.error instanceof Conflict && html`<button type="button" onClick=${() => finish(() => {})}>Discard and reload</button>`}`
 }
 
-// useRows loads the rows that match a pattern. more appends some, and reload replaces them with as many as there are now.
-function useRows(kind, db, name, match) {
-  const {round} = useShared()
+// useRows loads the rows that match a pattern, and as many again whenever loaded changes. more appends some.
+function useRows(kind, db, name, match, loaded) {
   const [state, set] = useState({rows: []})
   const turn = useRef(0)
   const load = async (at, before, wanted) => {
@@ -137,12 +136,11 @@ function useRows(kind, db, name, match) {
     }
   }
   const step = match ? portion : 1
-  const reload = () => load(undefined, [], Math.max(state.match === match ? state.rows.length : 0, step))
   useEffect(() => {
-    reload()
+    load(undefined, [], Math.max(state.match === match ? state.rows.length : 0, step))
     return () => { turn.current++ }
-  }, [match, round])
-  return {...state, reload, more: () => load(state.next, state.rows, state.rows.length + step)}
+  }, [match, loaded])
+  return {...state, more: () => load(state.next, state.rows, state.rows.length + step)}
 }
 
 // withEdited returns the rows with the one that is being edited, as it was then, even if it has since been changed or removed.
@@ -152,18 +150,15 @@ function withEdited(kind, rows, edited) {
   return at < 0 ? [edited, ...rows] : rows.with(at, edited)
 }
 
-export function Collection({name, db, type, changed}) {
+// Collection shows the elements of a key. changed must load the key again, and pass the result as loaded.
+export function Collection({name, db, type, loaded, changed}) {
   const kind = collections[type]
   const {changes} = useShared()
   const [match, find] = useState("")
   const [selected, edit] = useState()
   const [act, removal] = useAct()
-  const {rows, next, length, busy, error, reload, more} = useRows(kind, db, name, match)
+  const {rows, next, length, busy, error, more} = useRows(kind, db, name, match, loaded)
   const edited = changes && selected
-  const again = () => {
-    reload()
-    changed()
-  }
   const search = event => {
     event.preventDefault()
     const typed = fromText(new FormData(event.target).get("match"))
@@ -171,11 +166,11 @@ export function Collection({name, db, type, changed}) {
   }
   const write = (command, seen) => editKey(db, command, {type, ...seen}, kind.shifts ? type : kind.one)
   const editor = (row, label) => html`<${ValueEditor} label=${label} lines=${linesOf(label)} seen=${kind.shown(name, row)}
-    overwrites=${!kind.shifts} save=${(value, seen) => write(kind.edit(name, row, value), seen)} end=${() => { edit(); again() }} />`
+    overwrites=${!kind.shifts} save=${(value, seen) => write(kind.edit(name, row, value), seen)} end=${() => { edit(); changed() }} />`
   const actions = row => html`
     ${kind.edit && html`<button type="button" disabled=${!!edited} onClick=${() => edit(row)}>Edit</button> `}
     <${Sure} item=${row} label="Delete" ask=${`Delete the ${kind.one} ${shortText(nameOf(kind, row))}?`} yes="Yes" busy=${removal.busy}
-      act=${() => act(() => write(kind.remove(name, row), kind.shown(name, row)).finally(again))} />`
+      act=${() => act(() => write(kind.remove(name, row), kind.shown(name, row)).finally(changed))} />`
   const tableRow = row => html`<tr key=${idOf(kind, row)}>
     ${kind.heads.map((head, i) => html`<td class=${head.endsWith(" ") ? "figure" : ""} data-head=${head.trim()}>${
       row === edited && i === kind.edits ? editor(row, head.trim()) : html`<${Cell} of=${row[i]} />`}</td>`)}
@@ -194,6 +189,6 @@ export function Collection({name, db, type, changed}) {
       <tbody>${shown.map(tableRow)}</tbody>
     </table></div>`}
     ${next !== undefined && html`<button type="button" disabled=${busy} onClick=${more}>Show more</button>`}
-    ${changes && html`<${Add} labels=${kind.fields} changed=${again}
+    ${changes && html`<${Add} labels=${kind.fields} changed=${changed}
       add=${cells => write(kind.add(name, ...cells), kind.absent?.(name, ...cells))} />`}`
 }

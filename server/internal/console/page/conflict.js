@@ -1,6 +1,6 @@
 // Edits of keys, and their conflicts with other clients. Every edit names the state that the user saw, and the server writes only if
 // the key still has it. A state is {type, read, value}: the key's type, and optionally a command that reads the edited part, with its
-// reply. An array counts as its length.
+// reply. An array counts as its length. {type, digest} names the whole value.
 import {edit, Refused, run} from "./api.js"
 import {plain, toText} from "./bytes.js"
 import {createContext, html, useContext, useEffect} from "./dom.js"

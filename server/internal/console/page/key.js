@@ -1,5 +1,5 @@
 // One key: its type, TTL and value.
-import {one, reason, Refused, run} from "./api.js"
+import {one, readDigest, reason, Refused, run} from "./api.js"
 import {Add, collections, Collection} from "./collection.js"
 import {Drafts, editKey, maxShownBytes, useDraft, Value} from "./conflict.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
@@ -43,14 +43,14 @@ const texts = {
   },
 }
 
-// loadText returns the length of a value, its bytes or only a prefix of a long value, and the state that the user then sees.
+// loadText returns the length of a value, its bytes or only a prefix of a long value, and the state that an editor starts from.
 async function loadText(db, type, name) {
   if (type === "string") {
-    const read = ["STRLEN", name], length = await one(read, db)
-    if (length > maxShownBytes) return {length, bytes: await one(["GETRANGE", name, 0, part - 1], db), seen: {type, read, value: length}}
+    const length = await one(["STRLEN", name], db)
+    if (length > maxShownBytes) return {length, bytes: await one(["GETRANGE", name, 0, part - 1], db)}
   }
   const read = texts[type].read(name), bytes = await one(read, db)
-  if (bytes?.length > maxShownBytes) return {length: bytes.length, bytes: bytes.slice(0, part), seen: {type}}
+  if (bytes?.length > maxShownBytes) return {length: bytes.length, bytes: bytes.slice(0, part)}
   return {length: bytes?.length, bytes, seen: {type, read, value: bytes}}
 }
 
@@ -91,10 +91,12 @@ function Create({name, db}) {
       add=${cells => editKey(db, kinds[type].add(name, ...cells), {type: "none"})} />`
 }
 
+// loadKey reads the digest first, so that it covers no change that the page does not show.
 async function loadKey(db, name) {
+  const digest = await readDigest(name, db).catch(error => error)
   const [type, ttl, deadline, memory] = await run([["TYPE", name], ["PTTL", name], ["PEXPIRETIME", name], ["MEMORY", "USAGE", name]], db)
   if (type instanceof Refused) throw type
-  return {type, ttl, deadline, memory, text: texts[type] && await loadText(db, type, name).catch(error => error)}
+  return {type, digest, ttl, deadline, memory, text: texts[type] && await loadText(db, type, name).catch(error => error)}
 }
 
 // useKey loads a key. If its type changes or it disappears, the earlier result stays until no form has unsaved input.
@@ -102,7 +104,7 @@ function useKey(db, name, hasDrafts) {
   const {value, error, reload} = useLoad(() => loadKey(db, name), [name, db])
   const shown = useRef(value)
   if (!hasDrafts || value?.type === shown.current?.type) shown.current = value
-  return {value: shown.current, error, reload}
+  return {value: shown.current, latest: value, error, reload}
 }
 
 export function Key({name, db}) {
@@ -112,8 +114,12 @@ export function Key({name, db}) {
   const [drafts, setDrafts] = useState(0)
   const countDrafts = useRef(change => setDrafts(n => n + change))
   useEffect(() => head.current.focus(), [])
-  const {value, error, reload} = useKey(db, name, drafts > 0)
-  const remove = () => act(() => editKey(db, ["UNLINK", name], value.text?.seen ?? {type: value.type}, "value").finally(reloadAll))
+  const {value, latest, error, reload} = useKey(db, name, drafts > 0)
+  const unlink = seen => editKey(db, ["UNLINK", name], seen, "value").finally(reloadAll)
+  const remove = () => act(async () => {
+    if (value.digest instanceof Refused) throw value.digest
+    await unlink({type: value.type, digest: value.digest})
+  })
   const said = (what, write) => what instanceof Refused ? html`<span class="quiet">${reason(what)}</span>` : write(what)
   return html`<section class="key" aria-label="Key"><${Drafts.Provider} value=${countDrafts.current}>
     <p class="back"><a href="#keys">Back to all keys</a></p>
@@ -128,10 +134,14 @@ export function Key({name, db}) {
           t => t < 0 ? "none" : `${span(t)}, until ${moment(Date.now() + Number(t))}`)}</dd></div>
       </dl>
       ${changes && html`<div class="line"><${TTL} name=${name} db=${db} type=${value.type} deadline=${value.deadline} reload=${reload} />
-        <${Sure} item=${value.type} label="Delete this key" ask=${`Delete ${shortText(name)}?`} yes="Yes, delete" busy=${removal.busy}
-          act=${remove} /></div>`}
+        <${Sure} item=${value.digest} label="Delete this key" ask=${`Delete ${shortText(name)}?`} yes="Yes, delete" busy=${removal.busy}
+          act=${remove} />
+        ${removal.error && html`<${Sure} item=${value.type} label="Delete it regardless" yes="Yes, regardless"
+          ask=${`Delete ${shortText(name)}, including changes that you have not seen?`} act=${() => act(() => unlink({type: value.type}))} />`}
+        </div>`}
       ${value.text ? html`<${Text} key=${value.type} name=${name} db=${db} type=${value.type} text=${value.text} changed=${reload} />`
-        : collections[value.type] ? html`<${Collection} key=${value.type} name=${name} db=${db} type=${value.type} changed=${reload} />`
+        : collections[value.type] ? html`<${Collection} key=${value.type} name=${name} db=${db} type=${value.type} loaded=${latest}
+          changed=${reload} />`
         : html`<p>Values of this type cannot be shown.</p>`}`}
   <//></section>`
 }

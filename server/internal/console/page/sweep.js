@@ -1,4 +1,4 @@
-// Deletes all keys that match a pattern: counts them first, and then deletes in batches that can be stopped.
+// Deletes the keys that match a pattern: counts them first, and then deletes exactly those, in batches that can be stopped.
 import {noteUse} from "./activity.js"
 import {Refused, run} from "./api.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
@@ -8,6 +8,8 @@ import {share, shared} from "./shared.js"
 import {names, portions} from "./walk.js"
 
 const samples = 20
+// The page keeps the counted names, so one deletion is limited in their number and in their total length.
+const maxKeys = 1e6, maxNameBytes = 128 << 20
 
 // remove deletes keys and returns how many existed.
 async function remove(list, db) {
@@ -35,17 +37,24 @@ export function Sweep({pattern, db, close}) {
   const look = async () => {
     const mine = ++turn.current
     type("")
-    set({step: "counting", pattern, db, found: 0, some: []})
+    set({step: "counting", pattern, db, found: 0})
     try {
-      let found = 0, some = []
+      const counted = new Set()
+      let bytes = 0, isPartial = false
       for await (const list of names(pattern, db)) {
         if (turn.current !== mine) return
         noteUse()
-        found += list.length
-        some = [...some, ...list.slice(0, samples - some.length)]
-        set(s => ({...s, found, some}))
+        for (const name of list) {
+          if (counted.has(name)) continue
+          isPartial = counted.size === maxKeys || bytes >= maxNameBytes
+          if (isPartial) break
+          counted.add(name)
+          bytes += name.length
+        }
+        set(s => ({...s, found: counted.size}))
+        if (isPartial) break
       }
-      set(s => ({...s, step: "counted"}))
+      set(s => ({...s, step: "counted", keys: [...counted], isPartial}))
     } catch (error) {
       if (turn.current === mine) set(s => ({...s, step: "typing", error}))
     }
@@ -57,13 +66,11 @@ export function Sweep({pattern, db, close}) {
     set(s => ({...s, step: "deleting", removed: 0, error: undefined}))
     let removed = 0
     try {
-      for await (const list of names(state.pattern, state.db)) {
+      for (const part of portions(state.keys)) {
+        if (turn.current !== mine) return
         noteUse()
-        for (const part of portions(list)) {
-          if (turn.current !== mine) return
-          removed += await remove(part, state.db)
-          set(s => ({...s, removed}))
-        }
+        removed += await remove(part, state.db)
+        set(s => ({...s, removed}))
       }
       set(s => ({...s, step: "done"}))
     } catch (error) {
@@ -72,7 +79,8 @@ export function Sweep({pattern, db, close}) {
     reload()
   }
 
-  const {step, found, some, removed, error} = state
+  const {step, found, keys = [], isPartial, removed, error} = state
+  const some = keys.slice(0, samples)
   const asks = step === "counted" && same
   return html`<section class="sweep" aria-label="Delete by pattern">
     ${(step === "typing" || !same && step === "counted") && (pattern
@@ -82,7 +90,7 @@ export function Sweep({pattern, db, close}) {
     ${step === "counting" && html`<p role="status">${plural(found, "key")} so far… <button type="button"
       onClick=${() => stop("typing")}>Stop</button></p>`}
     ${asks && html`<p role="status"><b>${plural(found, "key matches", "keys match")}</b> <${Bytes}
-      of=${state.pattern} /> in database ${state.db}.</p>
+      of=${state.pattern} /> in database ${state.db}.${isPartial && " More do: repeat the deletion for those."}</p>
       ${found > 0 && html`<ul class="some" tabindex="0" aria-label="Sample of matching keys">${some.map(name => html`<li><${Bytes}
         of=${name} /></li>`)}
         ${found > some.length && html`<li class="quiet">and ${count(found - some.length)} more</li>`}</ul>
@@ -90,7 +98,7 @@ export function Sweep({pattern, db, close}) {
         <label>Type ${found} to delete them <input inputmode="numeric" autocomplete="off" value=${typed}
           onInput=${e => type(e.target.value)} /></label>
         <button class="danger" disabled=${typed.trim() !== String(found)}>Delete ${plural(found, "key")}</button>
-      </form><p class="quiet">Matching keys that are created in the meantime are deleted too.</p><//>`}`}
+      </form><p class="quiet">Keys that are created after the count are kept.</p><//>`}`}
     ${step === "deleting" && html`<p role="status">${count(removed)} of ${count(found)} deleted…
       <progress max=${found} value=${removed} aria-label="Deleted"></progress>
       <button type="button" onClick=${() => stop("stopped")}>Stop</button></p>`}

@@ -454,3 +454,26 @@ func TestEmptyDatabaseInUseMakesATargetShared(t *testing.T) {
 		}
 	}
 }
+
+func TestTargetThatHidesItsUseKeepsItsDefaultUser(t *testing.T) {
+	t.Parallel()
+	from, do := startRedis(t)
+	do("ACL SETUSER default >secret")
+	source := viaSocket(from)
+	source.Password = "secret"
+	for _, rule := range []string{"-client|list", "-db.config"} {
+		to := lardertest.Start(t)
+		c, err := (&Dialer{}).dial(to.Addr())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if _, err := c.callStrings("ACL", "SETUSER", "default", rule); err != nil {
+			t.Fatal(err)
+		}
+		s, err := CopySettings(&source, from, &Dialer{}, to.Addr(), SettingsScope{Users: true, Databases: keyspace.DatabasesOf(0)})
+		if err != nil || len(s.Users) > 0 || !strings.Contains(fmt.Sprint(s.Warnings), "does not show") {
+			t.Errorf("%s: got %+v and error %v, want no users and a warning", rule, s, err)
+		}
+	}
+}

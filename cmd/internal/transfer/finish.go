@@ -79,6 +79,7 @@ type Finish struct {
 	// is lost. The source stays paused afterwards.
 	Pause bool
 	// PausesOthers allows that pause to stop databases that are not imported, and the master of a source that is a replica.
+	// It also accepts a source that does not list its clients.
 	PausesOthers bool
 	From         string // the source's address
 	Source       Dialer
@@ -145,7 +146,7 @@ func (o Finish) Run() (paused bool, err error) {
 			return false, err
 		}
 	}
-	if err := excludeOtherFinishes(all); err != nil {
+	if err := o.excludeOtherFinishes(all); err != nil {
 		return false, err
 	}
 	o.probeMasters(all)

@@ -16,16 +16,20 @@ const finishNamePrefix = "larder-import-finish-"
 
 var errOtherFinish = errors.New("another larder import finish is switching over from this source: try again when it has ended")
 
-// excludeOtherFinishes fails if another Finish uses one of the masters, or if a Sentinel monitors one. It skips those that refuse the check.
-func excludeOtherFinishes(all []pausedMaster) error {
+// excludeOtherFinishes fails if another Finish uses one of the masters, or if a Sentinel monitors one. A master that does not
+// list its clients passes only with PausesOthers.
+func (o *Finish) excludeOtherFinishes(all []pausedMaster) error {
 	name := finishNamePrefix + rand.Text()
 	for _, s := range all {
 		s.deadline = time.Now().Add(catchUpTimeout)
 		_, err := s.callStrings("CLIENT", "SETNAME", name)
-		if err == nil {
+		if _, isRefused := errors.AsType[ServerError](err); err == nil || isRefused { // it still sees the others
 			err = s.awaitNoOtherFinish(name)
 		}
-		if _, refused := errors.AsType[ServerError](err); err != nil && !refused {
+		switch _, isRefused := errors.AsType[ServerError](err); {
+		case isRefused && !o.PausesOthers:
+			return refuseUnchecked("a Sentinel or another switchover would end the pause", err)
+		case err != nil && !isRefused:
 			return fmt.Errorf("the source at %s: %w", s.address, err)
 		}
 	}

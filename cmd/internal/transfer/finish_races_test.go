@@ -58,16 +58,28 @@ func TestFinishesOfOneSourceExcludeEachOther(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer first[0].close()
-	if err := excludeOtherFinishes(first); err != nil {
+	if err := o.excludeOtherFinishes(first); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := o.Run(); !errors.Is(err, errOtherFinish) {
 		t.Errorf("the second returned %v, want errOtherFinish", err)
 	}
 
-	// Without the permission for the check, one that comes too late must keep the pause of the other.
+	do("ACL SETUSER default -client|setname")
+	if _, err := o.Run(); !errors.Is(err, errOtherFinish) {
+		t.Errorf("one without a name returned %v, want errOtherFinish", err)
+	}
 	do("ACL SETUSER default -client|list")
-	if err := errors.Join(excludeOtherFinishes(first), f.endImport()); err != nil {
+	if _, err := o.Run(); !errors.Is(err, ErrRefused) {
+		t.Errorf("without CLIENT LIST: got %v, want a refusal", err)
+	}
+	ofOneDatabase := f.stage
+	ofOneDatabase.Databases = "0:2"
+	wantError(t, checkPauseScope(first, &ofOneDatabase), "whether other databases are in use")
+
+	// Without the check, one that comes too late must keep the pause of the other.
+	o.PausesOthers = true
+	if err := errors.Join(o.excludeOtherFinishes(first), f.endImport()); err != nil {
 		t.Fatal(err)
 	}
 	first[0].wasWritable = true

@@ -35,6 +35,9 @@ func checkPauseScope(all []pausedMaster, stage *psync.Stage) error {
 		return fmt.Errorf("the source: %w; %s", err, pauseAdvice)
 	}
 	others, err := databasesWithClients(s.conn)
+	if _, isRefused := errors.AsType[ServerError](err); isRefused {
+		return refuseUnchecked("other databases are in use", err)
+	}
 	if err != nil {
 		return fmt.Errorf("the source: %w; %s", err, pauseAdvice)
 	}
@@ -53,6 +56,12 @@ func checkPauseScope(all []pausedMaster, stage *psync.Stage) error {
 		ErrRefused, slices.Sorted(maps.Keys(others)))
 }
 
+// refuseUnchecked returns the refusal for a source that has rejected CLIENT LIST with err, so that a risk cannot be ruled out.
+func refuseUnchecked(risk string, err error) error {
+	return fmt.Errorf("%w: the source does not show whether %s (%v): "+
+		"allow the import's user +client|list, or rule that out yourself and pass --pause-source", ErrRefused, risk, err)
+}
+
 // clientDatabase captures the flags and the database in a line of CLIENT LIST.
 var clientDatabase = regexp.MustCompile(` flags=(\S*) .*?\bdb=(\d+) `)
 
@@ -60,7 +69,7 @@ var clientDatabase = regexp.MustCompile(` flags=(\S*) .*?\bdb=(\d+) `)
 // drained queue is. Every tool connects to database 0, so only a blocked client counts there.
 func databasesWithClients(c *conn) (map[int]bool, error) {
 	r, err := c.callStrings("CLIENT", "LIST")
-	if _, isRefused := errors.AsType[ServerError](err); err != nil && !isRefused { // a provider may disable the command
+	if err != nil {
 		return nil, fmt.Errorf("CLIENT LIST: %w", err)
 	}
 	used := map[int]bool{}

@@ -47,6 +47,10 @@ func CopySettings(source *Dialer, from string, target *Dialer, to string, scope 
 	old.deadline, here.deadline = end, end
 	s := &Settings{}
 	isShared, err := scope.isShared(here)
+	if _, isRefused := errors.AsType[ServerError](err); isRefused {
+		s.warn("users and the policy are confined to the imported databases, because the target does not show whether others are in use: %v", err)
+		isShared, err = true, nil
+	}
 	if err != nil {
 		return s, err
 	}

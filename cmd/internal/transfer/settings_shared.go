@@ -21,7 +21,8 @@ type SettingsScope struct {
 	Map       DatabaseMap
 }
 
-// isShared reports whether the target is meant to serve more than this import.
+// isShared reports whether the target is meant to serve more than this import. The error is a ServerError if the target does
+// not show that.
 func (s *SettingsScope) isShared(here *conn) (bool, error) {
 	if s.Databases.IsZero() || s.Map != nil {
 		return !s.Databases.IsZero(), nil
@@ -43,21 +44,30 @@ func (s *SettingsScope) isShared(here *conn) (bool, error) {
 		return false, err
 	}
 	for db := range keyspace.Databases {
-		if !s.Databases.Has(db) && (withClients[db] || hasOwnSettings(here, db)) {
+		if s.Databases.Has(db) {
+			continue
+		}
+		if withClients[db] {
 			return true, nil
+		}
+		if has, err := hasOwnSettings(here, db); has || err != nil {
+			return has, err
 		}
 	}
 	return false, nil
 }
 
 // hasOwnSettings reports whether DB.CONFIG has given a database a limit, a policy or any other setting.
-func hasOwnSettings(here *conn, db int) bool {
+func hasOwnSettings(here *conn, db int) (bool, error) {
 	r, err := here.callStrings("DB.CONFIG", strconv.Itoa(db))
-	if err != nil { // the server has fewer databases; the next command reports a broken connection
-		return false
+	if refused, ok := errors.AsType[ServerError](err); ok && strings.Contains(string(refused), "out of range") {
+		return false, nil // the server has fewer databases
+	}
+	if err != nil {
+		return false, fmt.Errorf("DB.CONFIG %d: %w", db, err)
 	}
 	settings := replyMap(r.list)
-	return len(settings) > 2 || settings["maxbytes"].n != 0 || string(settings["policy"].text) != "default"
+	return len(settings) > 2 || settings["maxbytes"].n != 0 || string(settings["policy"].text) != "default", nil
 }
 
 // confineUsers binds the source's users to the databases of the import. It omits the default user, on which the target's other

@@ -52,7 +52,7 @@ func (p *Location) PutOrigin(ctx context.Context, clusterID string, o metadata.O
 	return p.PutPredecessor(ctx, clusterID, o.Cluster)
 }
 
-// PutFork records the predecessor's NewestClaim at the time when a copy of its data directory became a cluster of its own.
+// PutFork records the predecessor's NewestClaim, as a copy of its data directory first saw it after it became a cluster of its own.
 func (p *Location) PutFork(ctx context.Context, clusterID, claim string) error {
 	return p.bucket.put(ctx, path.Join(clusterID, forkName), []byte(claim))
 }

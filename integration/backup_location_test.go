@@ -38,8 +38,13 @@ func TestVanishedBackupLocationIsAnError(t *testing.T) {
 
 func TestCopyOfARunningNodeNeitherStopsNorReplacesIt(t *testing.T) {
 	t.Parallel()
-	location := t.TempDir()
-	if fsutil.BirthTime(location) == 0 {
+	t.Run("readable location", func(t *testing.T) { testCopyOfARunningNode(t, false) })
+	t.Run("location that is unreadable at the start", func(t *testing.T) { testCopyOfARunningNode(t, true) })
+}
+
+func testCopyOfARunningNode(t *testing.T, isUnreadable bool) {
+	location := filepath.Join(t.TempDir(), "backups")
+	if fsutil.BirthTime(filepath.Dir(location)) == 0 {
 		t.Skip("the file system has no birth times")
 	}
 	args := []string{"--backup-to", location, "--backup-interval", "0"}
@@ -47,7 +52,17 @@ func TestCopyOfARunningNodeNeitherStopsNorReplacesIt(t *testing.T) {
 	mustSet(t, original, "owner", "production")
 	mustRunLarder(t, "backup", "now", "--addr", original.Addr())
 	snapshotVolume(t, original, clone.Dir)
+	move := func(from, to string) {
+		if !isUnreadable {
+			return
+		}
+		if err := os.Rename(from, to); err != nil {
+			t.Fatal(err)
+		}
+	}
+	move(location, location+"-unmounted")
 	clone.Start()
+	move(location+"-unmounted", location)
 	mustSet(t, clone, "owner", "staging")
 	mustRunLarder(t, "backup", "now", "--addr", clone.Addr())
 

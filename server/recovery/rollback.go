@@ -33,8 +33,7 @@ func leaveOtherHistory(ctx context.Context, c *config.Config, o node.Options, lo
 		return nil
 	}
 	stopped := archiver.StoppedNode{Dir: v.Dir, Cluster: id.Cluster, Node: id.Node, IsCopy: o.Files == nil && datadir.IsCopy(v.Dir)}
-	fork, found := findFork(ctx, v.Backup.To, stopped, o)
-	if !found {
+	if !hasForked(ctx, v.Backup.To, stopped, o) {
 		return nil
 	}
 	err = Recover(ctx, c, RecoverOptions{AcceptLoss: true, Clone: true, Out: io.Discard, Files: o.Files, onlyAlone: true}, log)
@@ -42,7 +41,7 @@ func leaveOtherHistory(ctx context.Context, c *config.Config, o node.Options, lo
 		return nil
 	}
 	if err == nil {
-		err = stopped.SaveFork(fork)
+		err = stopped.SaveFork()
 	}
 	if err != nil {
 		return fmt.Errorf("another copy of this data directory uses backup-to, and the node cannot take a new cluster ID: %w", err)
@@ -52,20 +51,20 @@ func leaveOtherHistory(ctx context.Context, c *config.Config, o node.Options, lo
 	return nil
 }
 
-// findFork calls archiver.StoppedNode.FindFork for backup-to, and waits for at most claimTimeout.
-func findFork(ctx context.Context, to string, n archiver.StoppedNode, o node.Options) (fork string, found bool) {
+// hasForked calls archiver.StoppedNode.HasForked for backup-to, and waits for at most claimTimeout.
+func hasForked(ctx context.Context, to string, n archiver.StoppedNode, o node.Options) bool {
 	if to == "" {
-		return "", false
+		return false
 	}
 	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), claimTimeout)
 	defer cancel()
 	bucket, err := node.OpenBucket(to)
 	if err != nil {
-		return n.FindFork(ctx, nil, to)
+		return n.HasForked(ctx, nil, to)
 	}
 	if o.WrapBucket != nil {
 		bucket = o.WrapBucket(bucket)
 	}
 	location, _ := backup.Open(ctx, backup.Patient(bucket)) // the running node reports the error
-	return n.FindFork(ctx, location, to)
+	return n.HasForked(ctx, location, to)
 }

@@ -65,7 +65,7 @@ func (s *Service) claim(ctx context.Context, location *backup.Location, to strin
 	if err := location.CheckClaim(ctx, clusterID, nodeID, last.Claim); err != nil {
 		return err
 	}
-	s.publishPredecessor(ctx, location, clusterID, last.Fork)
+	s.publishPredecessor(ctx, location, clusterID, last)
 	s.checkReplacement(ctx, location, clusterID)
 	if last.mayBeHeldElsewhere(dir, clusterID, to) {
 		if left := s.claims.timeUntilOverdue(last.Claim, s.node.Now()); left > 0 {
@@ -156,16 +156,16 @@ func (s *Service) renewClaim(ctx context.Context) error {
 }
 
 // publishPredecessor stores the cluster's predecessor at a backup location, if this node knows it. A failure is logged,
-// and the next renewal of the claim tries again. fork is savedClaim.Fork.
-func (s *Service) publishPredecessor(ctx context.Context, location *backup.Location, clusterID, fork string) {
+// and the next renewal of the claim tries again.
+func (s *Service) publishPredecessor(ctx context.Context, location *backup.Location, clusterID string, last savedClaim) {
 	if s.claims.published.Load() == location {
 		return
 	}
 	isKnown := s.node.View() != nil // the metadata has the positions
 	if origin := s.node.Origin(); origin.Cluster != "" {
 		err := location.PutOrigin(ctx, clusterID, origin)
-		if err == nil && strings.HasPrefix(fork, origin.Cluster) {
-			err = location.PutFork(ctx, clusterID, fork)
+		if err == nil && last.ForkedNode != "" {
+			err = s.publishFork(ctx, location, clusterID, origin.Cluster, last)
 		}
 		if err != nil {
 			s.log.Warn("cannot record the cluster's predecessor at backup-to", "error", err)
@@ -175,4 +175,23 @@ func (s *Service) publishPredecessor(ctx context.Context, location *backup.Locat
 	if isKnown {
 		s.claims.published.Store(location)
 	}
+}
+
+// publishFork stores the last claim that the original had made when this copy left it. If that claim is not known yet, the
+// newest one stands in for it: an original that still runs soon supersedes that too.
+func (s *Service) publishFork(ctx context.Context, location *backup.Location, clusterID, originalID string, last savedClaim) error {
+	fork := last.Fork
+	if fork == "" {
+		var err error
+		if fork, err = location.NewestClaim(ctx, originalID, last.ForkedNode); err != nil || fork == "" {
+			return err
+		}
+		if _, err := s.claims.update(s.config.Load().Dir, func(c *savedClaim) bool { c.Fork = fork; return true }); err != nil {
+			return err
+		}
+	}
+	if !strings.HasPrefix(fork, originalID) { // the cluster has been recovered since
+		return nil
+	}
+	return location.PutFork(ctx, clusterID, fork)
 }

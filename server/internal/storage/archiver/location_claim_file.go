@@ -26,8 +26,10 @@ type savedClaim struct {
 	Cluster  string `json:"cluster,omitempty"`
 	// Holder is the holderOf the directory in which a process renews the claim. It is "" after a clean stop.
 	Holder string `json:"holder,omitempty"`
-	// Fork is the backup.Location.NewestClaim of the previous cluster, at the time when this copy took a new cluster ID.
-	Fork string `json:"fork,omitempty"`
+	// ForkedNode is the node ID that this copy had before it took a new cluster ID. Fork is the backup.Location.NewestClaim of that
+	// node, at the first time afterwards at which it could be read.
+	ForkedNode string `json:"forked_node,omitempty"`
+	Fork       string `json:"fork,omitempty"`
 }
 
 // holderOf identifies a directory on a running machine. Its lock admits only one process at a time.
@@ -84,30 +86,25 @@ type StoppedNode struct {
 	IsCopy bool
 }
 
-// FindFork reports whether another copy of the directory has written to the location named to, or was running when this one was
-// made. fork is then the value for SaveFork. location is nil if it cannot be opened.
-func (n StoppedNode) FindFork(ctx context.Context, location *backup.Location, to string) (fork string, found bool) {
+// HasForked reports whether another copy of the directory has written to the location named to, or was running when this one was
+// made. location is nil if it cannot be opened. The running node checks its claim again before it writes there.
+func (n StoppedNode) HasForked(ctx context.Context, location *backup.Location, to string) bool {
 	saved, err := loadClaim(n.Dir)
 	if err != nil {
-		return "", false // the running node reports it
+		return false // the running node reports it
 	}
-	found = n.IsCopy && saved.mayBeHeldElsewhere(n.Dir, n.Cluster, to)
-	if location == nil {
-		return "", found
+	if n.IsCopy && saved.mayBeHeldElsewhere(n.Dir, n.Cluster, to) {
+		return true
 	}
-	if !found && !errors.Is(location.CheckClaim(ctx, n.Cluster, n.Node, saved.Claim), backup.ErrOtherWriter) {
-		return "", false
-	}
-	fork, _ = location.NewestClaim(ctx, n.Cluster, n.Node) // without it, a restore uses the clocks
-	return fork, true
+	return location != nil && errors.Is(location.CheckClaim(ctx, n.Cluster, n.Node, saved.Claim), backup.ErrOtherWriter)
 }
 
-// SaveFork records where the directory has left the history of its previous cluster. The running node publishes that.
-func (n StoppedNode) SaveFork(fork string) error {
+// SaveFork records that the directory has left the history of its previous cluster. The running node publishes where.
+func (n StoppedNode) SaveFork() error {
 	saved, err := loadClaim(n.Dir)
 	if err != nil {
 		return err
 	}
-	saved.Fork = fork
+	saved.ForkedNode, saved.Fork = n.Node, ""
 	return saved.save(n.Dir)
 }

@@ -56,7 +56,7 @@ func (c *backupNowCmd) runOnCluster() error {
 		case s.Queued == begun.Name:
 			if !waits {
 				waits = true
-				fmt.Println("waiting for the backup in progress")
+				fmt.Println("waiting for the backup or the pruning in progress")
 			}
 		case s.Running != nil && s.Running.Name == begun.Name:
 			if s.Running.Done > done {

@@ -99,6 +99,7 @@ type schedulerState struct {
 	lastBefore  string               // lastName when that one was started; a clock that was set back makes it look newer
 	retryAt     time.Time            // no scheduled round starts before this time
 	postponed   bool                 // the last round has met a migration
+	pruning     bool                 // the running round takes no further backup, and may last for long
 	failures    int                  // consecutive failed rounds
 	err         string               // error of the last round
 	canceled    string               // name of the last backup that was canceled on request, until another one starts
@@ -272,12 +273,15 @@ func (b *scheduler) runRound(ctx context.Context, v config.Backup) {
 	previousErr := ""
 	if !b.update(ctx, func(s *schedulerState) {
 		previousErr = s.err
-		s.cancelRound, s.progress, s.postponed = nil, nil, errors.Is(err, backup.ErrMoving)
+		s.cancelRound, s.progress, s.postponed, s.pruning = nil, nil, errors.Is(err, backup.ErrMoving), false
 		if err != nil { // on success, the next round serves requests that arrived during this one
 			s.answerRequest("", err)
 		}
 		if err != nil && queued != "" && s.queued == queued { // it could not start
 			s.queued, s.err = "", background.OneLine(err.Error())
+		}
+		if s.request != nil || s.queued != "" { // its wake-up has met this round
+			b.wakeUp()
 		}
 		switch {
 		case err == nil:
@@ -354,6 +358,7 @@ func (b *scheduler) backUpAndPrune(ctx context.Context, v *config.Backup) error 
 	if v.Retention <= 0 || !prune {
 		return err
 	}
+	b.update(ctx, func(s *schedulerState) { s.pruning = true })
 	return errors.Join(err, b.prune(ctx, v, location, err != nil))
 }
 
@@ -474,7 +479,8 @@ func (b *scheduler) status() *status.BackupStatus {
 }
 
 // requestBackup requests an immediate backup and returns its name once it has started. A backup that is already in
-// progress may lack recent writes, so the new one is then queued behind it, and its name is returned at once.
+// progress may lack recent writes, so the new one is then queued behind it, and its name is returned at once. The same
+// holds during a pruning.
 func (b *scheduler) requestBackup(ctx context.Context) (string, error) {
 	if err := b.checkInCharge(); err != nil {
 		return "", err
@@ -487,7 +493,7 @@ func (b *scheduler) requestBackup(ctx context.Context) (string, error) {
 		b.wakeUp()
 		return "", raftfsm.ErrNotLeader
 	}
-	if s.progress != nil || s.queued != "" {
+	if s.progress != nil || s.pruning || s.queued != "" {
 		defer b.mu.Unlock()
 		if s.queued == "" {
 			s.queued = backup.NewName(now, b.random())

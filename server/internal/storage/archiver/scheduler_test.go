@@ -215,6 +215,29 @@ func TestBackupsWaitForSlots(t *testing.T) {
 }
 
 // TestBackupsOnRequest requests and aborts backups while the scheduler runs.
+// A request must not time out behind a long pruning, nor wait for the next poll after it.
+func TestBackupIsQueuedBehindAPruning(t *testing.T) {
+	w := newBackupWorld(t)
+	w.conf.Retention = time.Hour
+	b := w.leader()
+	var name string
+	var err error
+	w.bucket.Fault = func(int, string) buckettest.Fault {
+		if s := b.status(); s.Last != "" && s.Running == nil && name == "" && err == nil {
+			name, err = b.requestBackup(t.Context())
+		}
+		return buckettest.None
+	}
+	w.after(0, b, 1)
+	if err != nil || name == "" || len(b.wake) == 0 {
+		t.Fatalf("got the name %q, the error %v and %d wake-ups, want a name and one wake-up", name, err, len(b.wake))
+	}
+	w.after(time.Second, b, 2)
+	if last := b.status().Last; last != name {
+		t.Errorf("got backup %s, want %s", last, name)
+	}
+}
+
 func TestBackupsOnRequest(t *testing.T) {
 	w := newBackupWorld(t)
 	w.conf.Interval = 0

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"testing"
@@ -67,6 +68,35 @@ func testAbsentMember(t *testing.T, limits CatchUpLimits, installs int) {
 	if kept := successor.disk.index - firstLogIndex(successor); kept > 8 {
 		t.Errorf("%d entries are retained after the member has caught up", kept)
 	}
+}
+
+// A follower may open the copy of an earlier leader just after the current one has found the end of its old log.
+func TestLeaderContinuesAfterACopyThatItHasNotSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, leader, others := threeVoters(t, stableLeader, func(n *node) { n.opts.KeepBytes = 1 << 20 })
+		present, copied := []*node{leader, others[0]}, others[1]
+		commit(t, present, "first")
+		eventually(t, "the write is applied", copied.stateIs("first"))
+		network.isolate(raft.ServerAddress(copied.opts.ID))
+		for i := range 30 {
+			commit(t, present, fmt.Sprint(i))
+		}
+		eventually(t, "a checkpoint", func() bool { return leader.group.Checkpoint() == nil })
+		pinned, err := leader.engine.PinCheckpoint()
+		var stream bytes.Buffer
+		if err != nil || pinned.Write(&stream) != nil {
+			t.Fatalf("the checkpoint is unreadable: %v", err)
+		}
+		o := offer{shard: leader.opts.Group, term: leader.group.Term()}
+		o.index, o.termAtIndex, _, _ = pinned.At()
+		sendSnapshot(t, copied, o, stream.Bytes())
+		commit(t, present, "last")
+		network.heal()
+		eventually(t, "the member catches up", func() bool { return slices.Equal(copied.engine.commands(), leader.engine.commands()) })
+		if got := copied.engine.installed(); got != 1 {
+			t.Errorf("the member has installed %d snapshots, want 1", got)
+		}
+	})
 }
 
 func TestNewLeaderInheritsACopy(t *testing.T) {

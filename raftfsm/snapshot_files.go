@@ -64,12 +64,13 @@ var (
 
 // fileCopyState is a group's state of sending and receiving files.
 type fileCopyState struct {
-	sendRecords    atomic.Bool  // the next attempt sends records
-	keepFilesUntil atomic.Int64 // the uptime until which a shortage of space fails attempts instead
-	receiveRecords atomic.Bool  // the replica asks for records, until it gets some
-	arrivingUntil  atomic.Int64 // the uptime until which the sender of files counts as active
-	received       atomic.Bool  // OnReceived has been called
-	discarded      atomic.Bool  // the store's directory is known to have no received files
+	sendRecords    atomic.Bool   // the next attempt sends records
+	keepFilesUntil atomic.Int64  // the uptime until which a shortage of space fails attempts instead
+	receiveRecords atomic.Bool   // the replica asks for records, until it gets some
+	arrivingUntil  atomic.Int64  // the uptime until which the sender of files counts as active
+	received       atomic.Bool   // OnReceived has been called
+	mismatchAt     atomic.Uint64 // the end of a follower's log that continueAfterCopy has tried in vain
+	discarded      atomic.Bool   // the store's directory is known to have no received files
 }
 
 // fileLabelPrefix begins the label of a transfer. The rest names an opening of the sender's store, which reuses no file number.

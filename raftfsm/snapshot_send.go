@@ -159,6 +159,29 @@ func (g *Group) resumesFromCheckpoint(id raft.ServerID, o offer, index uint64) (
 	return resumes
 }
 
+// continueAfterCopy handles the rejection a of the request q. A follower that has opened an earlier leader's copy rejects all
+// entries before it, and Raft would only go back further. If the follower's log ends after q, continueAfterCopy therefore
+// changes q to continue from there, and calls send. Raft takes the follower's progress from q.
+func (g *Group) continueAfterCopy(log raft.LogStore, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse, send func() error) error {
+	end := a.LastLog
+	if a.Success || a.Term != q.Term || end <= q.PrevLogEntry || end == g.files.mismatchAt.Load() {
+		return nil
+	}
+	if !a.NoRetryBackoff && q.PrevLogEntry > 0 { // the logs match, but the follower could not store the entries
+		return nil
+	}
+	var last, next raft.Log
+	if log.GetLog(end, &last) != nil || log.GetLog(end+1, &next) != nil {
+		return nil
+	}
+	q.PrevLogEntry, q.PrevLogTerm, q.Entries = end, last.Term, []*raft.Log{&next}
+	err := send()
+	if err == nil && !a.Success && a.NoRetryBackoff { // an uncommitted tail, which Raft replaces
+		g.files.mismatchAt.Store(end)
+	}
+	return err
+}
+
 // handleOfferReply translates the follower's last reply into Raft's response or an error. On success it pins the log
 // for the follower.
 func (g *Group) handleOfferReply(v offerReply, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse, x *openCheckpoint,

@@ -144,6 +144,28 @@ func TestRedisFilesAreImportedOnlyIntoAnUnusedDatabase(t *testing.T) {
 	}
 }
 
+// A package starts the server before its operator can put a file into its directory.
+func TestExportIsImportedIntoAnotherNodeThatHasStarted(t *testing.T) {
+	t.Parallel()
+	source, target := startLarder(t), startLarder(t)
+	exportTo := func(s *nodes.Server) {
+		mustRunLarder(t, "export", filepath.Join(s.Dir, "dump.rdb"), "--from", source.Addr())
+		s.Terminate()
+	}
+	mustSet(t, source, "job", "1")
+	exportTo(target)
+	target.Start()
+	wantValue(t, target, "job", "1")
+	exportTo(target)
+	wantContains(t, target.WantRefusal(), "may be newer")
+
+	mustRunLarder(t, "export", filepath.Join(source.Dir, "dump.rdb"), "--from", source.Addr())
+	connect(t, source).want(t, ":1\r\n", "DEL", "job")
+	source.Terminate()
+	source.Start()
+	connect(t, source).want(t, ":0\r\n", "DBSIZE")
+}
+
 func TestFirstStartImportsWhateverClientsMayDo(t *testing.T) {
 	t.Parallel()
 	old := nodes.StartRedis(t)

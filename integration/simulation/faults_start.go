@@ -4,8 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
+	"strings"
+	"testing/fstest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -39,13 +43,74 @@ func unmountVolume(c *Cluster, _ history.Step, _ *rand.Rand) (string, func()) {
 	return "the volume of " + n.name() + " is not mounted", n.Start
 }
 
-// startWithoutVolume stops the node, and returns the result of one start with an empty directory. It leaves the node stopped, with
-// its own volume.
-func (n *Node) startWithoutVolume() error {
+// Files of Redis: an RDB file with one key and no checksum, and the cluster-config-file of one of two masters.
+const (
+	redisDump  = "REDIS0009\xfe\x00\x00\x05stray\x011\xff\x00\x00\x00\x00\x00\x00\x00\x00"
+	redisNodes = "aa 10.9.0.1:6379@16379 myself,master - 0 0 1 connected 0-100\nbb 10.9.0.2:6379@16379 master - 0 0 2 connected 101-16383\n"
+)
+
+// addRedisDump restarts a node beside an RDB file that it has not imported. A single node must refuse to start, and a member of
+// a cluster must set the file aside. The workloads find any loss of the node's own data.
+func addRedisDump(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
+	n := c.Members[s.Nodes[0]]
+	if !c.requireIntact("before files of Redis appear") {
+		return skipped + " redis-dump: the cluster is not intact", noUndo
+	}
+	if err := n.restartBesideDump(); err != nil {
+		c.fail(fmt.Errorf("%s beside a dump.rdb: %w", n.name(), err))
+	}
+	return n.name() + " starts beside a dump.rdb", n.Start
+}
+
+func (n *Node) restartBesideDump() error {
+	n.Stop()
+	<-n.process.done
+	path := filepath.Join(n.dataDir(), "dump.rdb")
+	if err := os.WriteFile(path, []byte(redisDump), 0o600); err != nil {
+		return err
+	}
+	if len(n.cluster.Members) == 1 {
+		return errors.Join(wantRefusal(n.startOnce(n.disk), "files of Redis that may be newer"), os.Remove(path))
+	}
+	n.Start()
+	if err := n.cluster.AwaitHealthy(); err != nil {
+		return err
+	}
+	_, err := os.Stat(path + ".ignored")
+	return err
+}
+
+// swapRedisCluster starts a single node once on the volume of one master of a Redis Cluster. It must not serve that part.
+func swapRedisCluster(c *Cluster, _ history.Step, _ *rand.Rand) (string, func()) {
+	n := c.Members[0]
+	err := n.startWithOtherVolume(fstest.MapFS{"dump.rdb": {Data: []byte(redisDump)}, "nodes.conf": {Data: []byte(redisNodes)}})
+	if err := wantRefusal(err, "nodes of a Redis Cluster"); err != nil {
+		c.fail(fmt.Errorf("in place of a master of a Redis Cluster: %w", err))
+	}
+	return n.name() + " starts on the volume of a Redis Cluster", n.Start
+}
+
+// wantRefusal returns an error unless the result of a start names a cause.
+func wantRefusal(result error, cause string) error {
+	if result == nil || !strings.Contains(result.Error(), cause) {
+		return fmt.Errorf("the start has returned %v, want a refusal with %q", result, cause)
+	}
+	return nil
+}
+
+// startWithoutVolume is startWithOtherVolume for an empty directory.
+func (n *Node) startWithoutVolume() error { return n.startWithOtherVolume(fstest.MapFS{}) }
+
+// startWithOtherVolume stops the node, and returns the result of one start in a directory with the given files. It leaves the node
+// stopped, with its own volume.
+func (n *Node) startWithOtherVolume(files fs.FS) error {
 	n.Stop()
 	<-n.process.done
 	n.generation++
 	defer func() { n.generation-- }()
+	if err := os.CopyFS(n.dataDir(), files); err != nil {
+		return err
+	}
 	return errors.Join(n.startOnce(newDisk(vfs.NewCrashableMem(), n.cluster.latency)), os.RemoveAll(n.dataDir()))
 }
 

@@ -206,6 +206,8 @@ var features = []feature{
 	{name: "slow-follower", percent: 40, replicated: true, exclusive: true, inject: inSource(slowFollower)},
 	{name: "short-lived", percent: 60, needs: []string{"shards", "migrate"}, workload: newShortLived},
 	{name: "database-short-lived", percent: 50, needs: []string{"databases", "move-database"}, workload: newShortLived},
+	{name: "redis-dump", percent: 25, exclusive: true, targetsLeader: true, impact: history.StopsNodes, inject: inSource(addRedisDump)},
+	{name: "redis-cluster-volume", percent: 50, needs: []string{"single-node"}, exclusive: true, inject: inSource(swapRedisCluster)},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.

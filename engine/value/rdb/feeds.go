@@ -14,6 +14,7 @@ import (
 const (
 	feedField    = "larder-feed"
 	versionField = "larder-ver"
+	clusterField = "larder-cluster"
 
 	maxFeeds       = 1024
 	maxFeedStreams = 1024

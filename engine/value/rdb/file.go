@@ -90,6 +90,8 @@ type File struct {
 	// Feeds likewise describes the change feeds, and FromLarder reports that Larder has written the file.
 	Feeds      []Feed
 	FromLarder bool
+	// Cluster is the ID of the Larder cluster that has written the file. Releases up to 0.14.0 omit it.
+	Cluster string
 
 	item      Item
 	key       []byte

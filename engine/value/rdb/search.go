@@ -73,6 +73,14 @@ func (d *SearchData) add(x SearchIndex) {
 	}
 }
 
+// Origin writes the version of Larder that writes the file, and the ID of its cluster.
+func (f *FileWriter) Origin(version, cluster string) error {
+	if err := f.Aux(versionField, version); err != nil {
+		return err
+	}
+	return f.Aux(clusterField, cluster)
+}
+
 // Index writes the definition of one of Larder's search indexes. Other servers ignore it.
 func (f *FileWriter) Index(definition string) error { return f.Aux(indexField, definition) }
 
@@ -92,6 +100,11 @@ func (f *File) readAuxField() error {
 	}
 	if string(name) == feedField {
 		return f.readFeed()
+	}
+	if string(name) == clusterField {
+		id, _, err := f.w.readShortString(maxSearchString)
+		f.Cluster = string(id)
+		return err
 	}
 	if f.FromLarder = f.FromLarder || string(name) == versionField; string(name) != indexField {
 		return f.w.skipString()

@@ -259,7 +259,7 @@ func (f *replicaSender) writeRDB(file io.Writer, header string, deadlines *field
 		}
 		task := f.shard.Node.NewViewTask(work.RDBExport)
 		out := rdb.NewFileWriter(task.Writer(file), version)
-		err := out.Aux("larder-ver", node.Version)
+		err := out.Origin(node.Version, f.shard.Node.Member.ID.Cluster)
 		for _, d := range indexes { // for larder import; Redis ignores them
 			err = errors.Join(err, out.Index(d.Spec))
 		}

@@ -133,7 +133,7 @@ func sendRDB(c session.Client, preamble string, w *resp.Writer) {
 			return err
 		}
 		task := n.NewViewTask(work.RDBExport)
-		if err := writeRDB(task.Writer(to), shards, mustLead, options); err != nil {
+		if err := writeRDB(task.Writer(to), n.Member.ID.Cluster, shards, mustLead, options); err != nil {
 			return err
 		}
 		if !slices.Equal(before, slotTablesOf(shards)) { // keys of moved slots may be missing or duplicated
@@ -208,7 +208,7 @@ var errSlotsMoved = errors.New("slots were migrated during the transfer")
 // writeRDB writes an RDB file with the shards' index definitions, function libraries and, unless functionsOnly is set, a
 // point-in-time snapshot of each shard. It uses the oldest RDB version that can hold the data. With mustLead, it fails
 // unless this node leads every shard.
-func writeRDB(to io.Writer, shards []*node.Shard, mustLead bool, options session.FileWishes) error {
+func writeRDB(to io.Writer, cluster string, shards []*node.Shard, mustLead bool, options session.FileWishes) error {
 	functionsOnly := options.Functions
 	var libraries []*keyspace.Library
 	names := map[string]bool{}
@@ -230,7 +230,7 @@ func writeRDB(to io.Writer, shards []*node.Shard, mustLead bool, options session
 		}
 	}
 	f := rdb.NewFileWriter(to, version)
-	err := f.Aux("larder-ver", node.Version)
+	err := f.Origin(node.Version, cluster)
 	indexed := slices.DeleteFunc(slices.Clone(shards), func(sh *node.Shard) bool { // the definitions of the others may be outdated
 		o := sh.Engine.Keys().Ownership()
 		return o.ByDatabase() && !o.Of(keyspace.IndexedDB).OwnsAny()

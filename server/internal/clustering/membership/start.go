@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/larder-db/larder/cluster/control"
@@ -83,7 +85,7 @@ func (m *Member) loadDirectory(v *config.Values, alone bool) (err error) {
 	f := startup.Facts{
 		Directory:      m.classifyDirectory(v, alone),
 		Files:          m.start.files.State,
-		FilesAreOld:    m.start.files.AreOld(m.state.Load().ImportedFiles),
+		FilesAge:       m.start.files.Age(m.describeDatabase(v)),
 		InRedisCluster: m.start.files.ClusterPeer != "",
 		WasCalled:      m.state.Load().WasCalled,
 		Joins:          v.Cluster.Join != "" && !NamesItself(v),
@@ -103,6 +105,16 @@ func (m *Member) loadDirectory(v *config.Values, alone bool) (err error) {
 	}
 	m.start.facts = f
 	return nil
+}
+
+// describeDatabase returns the argument of startup.RedisFiles.Age. The identity is saved when a cluster is created, and after its
+// import. In a copy of the directory, the times of the files mean nothing.
+func (m *Member) describeDatabase(v *config.Values) startup.Database {
+	db := startup.Database{Cluster: m.ID.Cluster, Imported: m.state.Load().ImportedFiles}
+	if info, err := os.Stat(filepath.Join(v.Dir, datadir.IdentityFile)); err == nil && !m.node.IsCopy() {
+		db.Created = info.ModTime()
+	}
+	return db
 }
 
 // NamesItself returns startup.Facts.NamesItself. All nodes may name the first one, and larder cluster init makes it do so too.
@@ -210,6 +222,8 @@ func (m *Member) decide() (startup.Step, error) {
 	case errors.Is(err, startup.ErrFilesOfCluster):
 		err = fmt.Errorf("%w redis://%s --to HOST:PORT (if that cluster is gone, move %s away)",
 			err, m.start.files.ClusterPeer, m.config.Load().RedisFiles.ClusterConfig)
+	case errors.Is(err, startup.ErrFilesInaccessible):
+		err = fmt.Errorf("%w (%w)", err, m.start.files.Err)
 	case errors.Is(err, startup.ErrFilesBesideData):
 		err = fmt.Errorf("%w (%s)", err, m.start.files.Names())
 	case err != nil && m.start.detail != "":

@@ -58,6 +58,21 @@ const (
 	Ambiguous
 	// InUse means that a redis-server is running in the directory.
 	InUse
+	// Inaccessible means that it cannot be determined whether there are such files.
+	Inaccessible
+)
+
+// Age compares the files of redis-server with the node's own database.
+type Age uint8
+
+const (
+	// MayBeNewer means that the files may have data that the node has never seen.
+	MayBeNewer Age = iota
+	// OlderIfUsed means that the files precede the database, or are an export that does not name its cluster. They are outdated
+	// unless the database is Unused.
+	OlderIfUsed
+	// Older means that the node has imported these very files, or that its own cluster has exported them.
+	Older
 )
 
 // Peers summarizes the answers of the other nodes in cluster-join.
@@ -99,8 +114,7 @@ type Facts struct {
 	Directory Directory
 	Contents  Contents
 	Files     Files
-	// FilesAreOld means that Redis has not written the files since this node imported them, or that they are Larder's own export.
-	FilesAreOld bool
+	FilesAge  Age
 	// InRedisCluster means that the directory was that of one of several nodes of a Redis Cluster.
 	InRedisCluster bool
 	// WasCalled means that a cluster has dialed this address during an earlier run.
@@ -129,7 +143,7 @@ type Facts struct {
 // AfterFounding returns the facts after the step Found.
 func (f Facts) AfterFounding() Facts {
 	f.Directory, f.Contents, f.WasCalled = Alone, Unused, false
-	f.FilesAreOld = false // the new database has nothing newer
+	f.FilesAge = MayBeNewer // the new database has nothing newer
 	if f.Elected == Yes {
 		f.Directory = Member
 	}
@@ -196,6 +210,8 @@ var (
 	ErrFilesInUse     = errors.New("a redis-server is running in the data directory: stop it, so that its files can be imported, or choose another dir")
 	ErrFilesAmbiguous = errors.New("the data directory has an append-only file of Redis, which may be out of date: " +
 		"set appendonly yes to import it, or move it away")
+	ErrFilesInaccessible = errors.New("the data directory may have files of Redis, which cannot be read: " +
+		"give them to the server's user with chown -R, or move them away")
 	ErrFilesOfJoiner = errors.New("the data directory has files of Redis, which only the first node of a new cluster imports: " +
 		"move them away, and load them with larder import unless the cluster has their data")
 	ErrFilesOfCluster = errors.New("the data directory belongs to one of several nodes of a Redis Cluster, which Larder cannot replace one by one: " +
@@ -303,6 +319,8 @@ func checkImport(f Facts) error {
 		return ErrFilesOfCluster
 	case f.Files == InUse:
 		return ErrFilesInUse
+	case f.Files == Inaccessible:
+		return ErrFilesInaccessible
 	case f.Joins && f.Expect == 0:
 		return ErrFilesOfJoiner
 	case f.Files == Ambiguous:
@@ -317,7 +335,7 @@ func decideAlone(f Facts) (Step, error) {
 	belongsElsewhere := f.WasCalled || f.Joins && f.Expect != 1
 	needsContents := belongsElsewhere || f.Files != NoFiles || f.Directory == Provisional
 	// An empty database may have been drained by a few writes, which its own export would undo.
-	isOutdated := f.FilesAreOld && f.Directory != Provisional
+	isOutdated := f.FilesAge == Older && f.Directory != Provisional
 	imports := f.Files != NoFiles && f.Contents == Unused && !isOutdated
 	switch {
 	case needsContents && f.Contents == ContentsUnknown:
@@ -326,7 +344,9 @@ func decideAlone(f Facts) (Step, error) {
 		return Discard, nil
 	case belongsElsewhere && f.Contents != HasData && f.Files == NoFiles:
 		return Discard, nil
-	case f.Files != NoFiles && !imports && !f.FilesAreOld:
+	case f.Files == Inaccessible:
+		return Exit, ErrFilesInaccessible
+	case f.Files != NoFiles && !imports && f.FilesAge == MayBeNewer:
 		return Exit, ErrFilesBesideData
 	}
 	if imports {

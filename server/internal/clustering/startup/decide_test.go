@@ -67,7 +67,7 @@ func vary[T, V any](list []T, field func(*T) *V, values ...V) (varied []T) {
 
 func allFacts() []Facts {
 	all := vary([]Facts{{}}, func(f *Facts) *Directory { return &f.Directory }, Empty, Joining, Provisional, Alone, Member, Restoring, Recovering)
-	all = vary(all, func(f *Facts) *Files { return &f.Files }, NoFiles, Loadable, Ambiguous, InUse)
+	all = vary(all, func(f *Facts) *Files { return &f.Files }, NoFiles, Loadable, Ambiguous, InUse, Inaccessible)
 	all = vary(all, func(f *Facts) *int { return &f.Expect }, 0, 1, 3)
 	all = vary(all, func(f *Facts) *bool { return &f.WasCalled }, false, true)
 	all = vary(all, func(f *Facts) *bool { return &f.Joins }, false, true)
@@ -76,9 +76,9 @@ func allFacts() []Facts {
 	all = slices.DeleteFunc(all, func(f Facts) bool { return f.NamesItself && (f.Joins || f.Expect > 0 || !f.HasClusterPort) })
 	all = vary(all, func(f *Facts) *bool { return &f.Restores }, false, true)
 	all = vary(all, func(f *Facts) *bool { return &f.BacksUp }, false, true)
-	all = vary(all, func(f *Facts) *bool { return &f.FilesAreOld }, false, true)
+	all = vary(all, func(f *Facts) *Age { return &f.FilesAge }, MayBeNewer, OlderIfUsed, Older)
 	all = vary(all, func(f *Facts) *bool { return &f.InRedisCluster }, false, true)
-	all = slices.DeleteFunc(all, func(f Facts) bool { return f.FilesAreOld && (f.Files != Loadable || f.InRedisCluster) })
+	all = slices.DeleteFunc(all, func(f Facts) bool { return f.FilesAge != MayBeNewer && (f.Files != Loadable || f.InRedisCluster) })
 	return vary(all, func(f *Facts) *bool { return &f.ShardsNeedClusterMode }, false, true)
 }
 
@@ -127,11 +127,11 @@ func violation(f Facts, w world, steps []Step) string {
 		return "files are imported into data, or without being loadable"
 	case f.InRedisCluster && (last == Import || serves && founds && !f.Joins && !f.Restores):
 		return "a node serves in place of one node of a Redis Cluster"
-	case last == Continue && keepsAlone && f.Files != NoFiles && !f.FilesAreOld:
+	case last == Continue && keepsAlone && f.Files != NoFiles && f.FilesAge == MayBeNewer:
 		return "a node serves beside files that may be newer"
 	case last == Import && asksPeers && f.Expect > 1 && w.peers != AllNew:
 		return "files are imported while another node may have some"
-	case f.Files != NoFiles && !f.Restores && (last == Continue && isUnused && !(keepsAlone && f.FilesAreOld) || last == Join && f.Directory == Empty):
+	case f.Files != NoFiles && !f.Restores && (last == Continue && isUnused && !(keepsAlone && f.FilesAge == Older) || last == Join && f.Directory == Empty):
 		return "Redis's files are ignored"
 	}
 	return ""
@@ -164,9 +164,12 @@ func TestCommonStarts(t *testing.T) {
 		"single node":        {facts: Facts{Directory: Alone, HasClusterPort: true, BacksUp: true}, steps: []Step{Continue}},
 		"Redis's volume":     {facts: Facts{Files: Loadable}, steps: []Step{Found, Import}},
 		"files added later":  {Facts{Directory: Alone, Files: Loadable}, world{contents: Unused}, []Step{Inspect, Import}, nil},
-		"stale files":        {Facts{Directory: Alone, Files: Loadable, FilesAreOld: true}, world{contents: Emptied}, []Step{Inspect, Continue}, nil},
-		"drained queue":      {Facts{Directory: Alone, Files: Loadable, FilesAreOld: true}, world{contents: Unused}, []Step{Inspect, Continue}, nil},
-		"export at first":    {facts: Facts{Files: Loadable, FilesAreOld: true}, steps: []Step{Found, Import}},
+		"stale files":        {Facts{Directory: Alone, Files: Loadable, FilesAge: Older}, world{contents: Emptied}, []Step{Inspect, Continue}, nil},
+		"drained queue":      {Facts{Directory: Alone, Files: Loadable, FilesAge: Older}, world{contents: Unused}, []Step{Inspect, Continue}, nil},
+		"export of 0.14.0":   {Facts{Directory: Alone, Files: Loadable, FilesAge: OlderIfUsed}, world{contents: Unused}, []Step{Inspect, Import}, nil},
+		"left by 0.14.0":     {Facts{Directory: Alone, Files: Loadable, FilesAge: OlderIfUsed}, world{contents: HasData}, []Step{Inspect, Continue}, nil},
+		"another user's AOF": {Facts{Files: Inaccessible}, world{}, []Step{Exit}, ErrFilesInaccessible},
+		"export at first":    {facts: Facts{Files: Loadable, FilesAge: Older}, steps: []Step{Found, Import}},
 		"second move":        {Facts{Directory: Alone, Files: Loadable}, world{contents: HasData}, []Step{Inspect, Exit}, ErrFilesBesideData},
 		"Redis Cluster":      {Facts{InRedisCluster: true}, world{}, []Step{Exit}, ErrFilesOfCluster},
 		"left by a cluster":  {facts: Facts{Directory: Alone, InRedisCluster: true}, steps: []Step{Continue}},

@@ -1,6 +1,7 @@
 package startup
 
 import (
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,13 +13,19 @@ import (
 // describes a node, except for one that begins with vars:
 //
 //	<id> <host>:<port>@<bus port>[,<fields>] <flags> <master> <ping> <pong> <epoch> <link> [<slots> ...]
-func findClusterPeer(v *config.Values) string {
+func findClusterPeer(v *config.Values) (string, error) {
 	const minNodeFields = 8
 	path := v.RedisFiles.ClusterConfig
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(v.Dir, path)
 	}
-	text, _ := config.ReadText(path) // it usually does not exist
+	if exists, err := hasContent(path); !exists {
+		return "", err
+	}
+	text, err := config.ReadText(path)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", path, err)
+	}
 	for line := range strings.Lines(text) {
 		fields := strings.Fields(line)
 		if len(fields) < minNodeFields || !strings.Contains(fields[1], ":") {
@@ -26,8 +33,8 @@ func findClusterPeer(v *config.Values) string {
 		}
 		if !slices.Contains(strings.Split(fields[2], ","), "myself") {
 			address, _, _ := strings.Cut(fields[1], "@")
-			return address
+			return address, nil
 		}
 	}
-	return ""
+	return "", nil
 }

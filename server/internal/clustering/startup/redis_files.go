@@ -1,6 +1,7 @@
 package startup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,6 +9,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/server/config"
@@ -20,24 +25,31 @@ type RedisFiles struct {
 	Current string
 	// ClusterPeer is the address of another node of the Redis Cluster to which the directory belonged, or "".
 	ClusterPeer string
+	// Err is the cause if State is Inaccessible.
+	Err error
 
 	paths []string
 }
 
 // FindRedisFiles looks for the files that dbfilename, appenddirname, appendfilename and cluster-config-file name.
 func FindRedisFiles(v *config.Values) (files RedisFiles) {
-	files.ClusterPeer = findClusterPeer(v)
-	var dump, aof string
-	if path := filepath.Join(v.Dir, v.RedisFiles.RDB); hasContent(path) {
-		dump, files.paths = path, append(files.paths, path)
+	files.ClusterPeer, files.Err = findClusterPeer(v)
+	find := func(name string, exists func(path string) (bool, error)) (path string) {
+		path = filepath.Join(v.Dir, name)
+		found, err := exists(path)
+		files.Err = errors.Join(files.Err, err)
+		if !found || path == filepath.Clean(v.Dir) {
+			return ""
+		}
+		files.paths = append(files.paths, path)
+		return path
 	}
-	if path := filepath.Join(v.Dir, v.RedisFiles.AOF); hasContent(path) { // before Redis 7.0
-		aof, files.paths = path, append(files.paths, path)
-	}
-	if path := filepath.Join(v.Dir, v.RedisFiles.AOFDir); path != filepath.Clean(v.Dir) && hasManifest(path) {
-		aof, files.paths = path, append(files.paths, path)
-	}
+	dump := find(v.RedisFiles.RDB, hasContent)
+	singleAOF := find(v.RedisFiles.AOF, hasContent) // before Redis 7.0
+	aof := cmp.Or(find(v.RedisFiles.AOFDir, hasManifest), singleAOF)
 	switch {
+	case files.Err != nil:
+		files.State = Inaccessible
 	case len(files.paths) == 0:
 	case isRedisRunningIn(v.Dir), slices.ContainsFunc(files.regularFiles(), isOpenForWriting):
 		files.State = InUse
@@ -51,14 +63,22 @@ func FindRedisFiles(v *config.Values) (files RedisFiles) {
 	return files
 }
 
-func hasContent(path string) bool {
+func hasContent(path string) (bool, error) {
 	info, err := os.Stat(path)
-	return err == nil && info.Mode().IsRegular() && info.Size() > 0
+	return err == nil && info.Mode().IsRegular() && info.Size() > 0, unlessAbsent(err)
 }
 
-func hasManifest(dir string) bool {
-	entries, _ := os.ReadDir(dir) // it usually does not exist
-	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasSuffix(e.Name(), ".manifest") })
+func hasManifest(dir string) (bool, error) {
+	entries, err := os.ReadDir(dir)
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasSuffix(e.Name(), ".manifest") }), unlessAbsent(err)
+}
+
+// unlessAbsent returns err, or nil if it shows that a path does not exist.
+func unlessAbsent(err error) error {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		return nil
+	}
+	return err
 }
 
 // regularFiles returns the paths of the files, including those in the directory of the AOF.
@@ -93,25 +113,61 @@ func versionOf(path string) string {
 	return fmt.Sprintf("%s %d %d", info.Name(), info.Size(), info.ModTime().UnixNano())
 }
 
-// AreOld returns Facts.FilesAreOld. imported is the result of Versions at the node's import, if it has had one.
-func (files RedisFiles) AreOld(imported []string) bool {
-	mayBeNewer := func(path string) bool { return !slices.Contains(imported, versionOf(path)) && !isExport(path) }
-	return files.State != InUse && !slices.ContainsFunc(files.regularFiles(), mayBeNewer)
+// Database is what is known of the node's own database, for Age.
+type Database struct {
+	Cluster string
+	// Imported is the result of Versions at the node's import. Releases up to 0.14.0 have not recorded it.
+	Imported []string
+	// Created is a time at which the database existed, or zero.
+	Created time.Time
 }
 
-// isExport reports whether a file is an RDB file that Larder has written.
-func isExport(path string) bool {
+// Age returns Facts.FilesAge, which is that of the newest file.
+func (files RedisFiles) Age(db Database) Age {
+	if files.State == InUse || files.State == Inaccessible {
+		return MayBeNewer
+	}
+	age := Older
+	for _, path := range files.regularFiles() {
+		age = min(age, db.ageOf(path))
+	}
+	return age
+}
+
+func (db Database) ageOf(path string) Age {
+	if slices.Contains(db.Imported, versionOf(path)) {
+		return Older
+	}
+	cluster, isExport := exporterOf(path)
+	switch {
+	case cluster != "" && cluster == db.Cluster:
+		return Older
+	case isExport && cluster == "", isUnchangedSince(path, db.Created):
+		return OlderIfUsed
+	}
+	return MayBeNewer
+}
+
+// isUnchangedSince reports whether a file has been neither written nor put in its place since t. Unlike the time of modification,
+// that of the last change of status survives neither mv nor cp -p.
+func isUnchangedSince(path string, t time.Time) bool {
+	var st unix.Stat_t
+	return unix.Stat(path, &st) == nil && time.Unix(st.Ctim.Unix()).Before(t)
+}
+
+// exporterOf reports whether a file is an RDB file that Larder has written, and returns its rdb.File.Cluster.
+func exporterOf(path string) (cluster string, isExport bool) {
 	in, err := os.Open(path)
 	if err != nil {
-		return false
+		return "", false
 	}
 	defer in.Close()
 	f, err := rdb.NewFile(in)
 	if err != nil {
-		return false
+		return "", false
 	}
 	_, _ = f.Next() // the auxiliary fields precede the first item
-	return f.FromLarder
+	return f.Cluster, f.FromLarder
 }
 
 // Names lists the files for a message.

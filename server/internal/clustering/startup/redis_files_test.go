@@ -1,13 +1,18 @@
 package startup
 
 import (
+	"bytes"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -90,12 +95,56 @@ func TestFindClusterPeer(t *testing.T) {
 func TestFilesAreOldUntilTheyAreWritten(t *testing.T) {
 	dir := t.TempDir()
 	files := findIn(t, dir, "", manifest)
-	imported := files.Versions()
-	if files.AreOld(nil) || !files.AreOld(imported) {
-		t.Errorf("old without an import: %t, and after it: %t; want false and true", files.AreOld(nil), files.AreOld(imported))
+	imported, now := Database{Imported: files.Versions()}, time.Now()
+	longAgo := now.Add(-2 * time.Hour)
+	for _, c := range []struct {
+		name string
+		db   Database
+		want Age
+	}{
+		{"without a database", Database{}, MayBeNewer},
+		{"after an import", imported, Older},
+		{"beside a later database", Database{Created: now.Add(time.Hour)}, OlderIfUsed},
+	} {
+		if got := files.Age(c.db); got != c.want {
+			t.Errorf("%s: got the age %d, want %d", c.name, got, c.want)
+		}
 	}
-	if findIn(t, dir, "", "appendonlydir/appendonly.aof.2.incr.aof").AreOld(imported) {
+	if findIn(t, dir, "", "appendonlydir/appendonly.aof.2.incr.aof").Age(imported) != MayBeNewer {
 		t.Error("the files count as old after Redis has added one")
+	}
+	files = findIn(t, t.TempDir(), "", "dump.rdb")
+	if err := os.Chtimes(files.Current, longAgo, longAgo); err != nil {
+		t.Fatal(err)
+	}
+	if files.Age(Database{Created: now.Add(-time.Hour)}) != MayBeNewer {
+		t.Error("a file counts as old after cp -p has put it beside a database")
+	}
+}
+
+func TestOnlyAnOwnExportIsKnownToBeOld(t *testing.T) {
+	for cluster, want := range map[string]Age{"own": Older, "other": MayBeNewer, "": OlderIfUsed} {
+		var export bytes.Buffer
+		w, dir := rdb.NewFileWriter(&export, rdb.FileVersion), t.TempDir()
+		if err := errors.Join(w.Origin("1.0.0", cluster), w.Close(), os.WriteFile(filepath.Join(dir, "dump.rdb"), export.Bytes(), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		if got := findIn(t, dir, "").Age(Database{Cluster: "own"}); got != want {
+			t.Errorf("an export of cluster %q: got the age %d, want %d", cluster, got, want)
+		}
+	}
+}
+
+// A loop of links is unreadable for root too.
+func TestUnreadableFilesAreNotAbsent(t *testing.T) {
+	for _, name := range []string{"dump.rdb", "appendonly.aof", "appendonlydir", "nodes.conf"} {
+		dir := t.TempDir()
+		if err := os.Symlink(name, filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+		if got := findIn(t, dir, ""); got.State != Inaccessible || !strings.Contains(fmt.Sprint(got.Err), name) {
+			t.Errorf("%s: got %+v, want Inaccessible and an error with the name", name, got)
+		}
 	}
 }
 

@@ -229,7 +229,7 @@ func (d *differ) addEntry(e Entry) error {
 
 // housekeepingCommands appear in the log without a client's request. A standby expires and evicts keys on its own, and
 // has its own slot map.
-var housekeepingCommands = []string{"LARDER.EXPIRE", "LARDER.EVICT", "LARDER.SLOTS", "LARDER.IMPORT", "LARDER.META", "LARDER.SETDATABASES", "LARDER.CONFIRM", "LARDER.DRAINSTART", "LARDER.KEEPTEXTS", command.ResetClock}
+var housekeepingCommands = []string{"LARDER.EXPIRE", "LARDER.EVICT", "LARDER.SLOTS", "LARDER.IMPORT", "LARDER.META", "LARDER.SETDATABASES", "LARDER.CONFIRM", "LARDER.MEND", "LARDER.DRAINSTART", "LARDER.KEEPTEXTS", command.ResetClock}
 
 // indexCommands has the client's command for each logged change of an index or alias.
 var indexCommands = map[string]string{

@@ -182,6 +182,12 @@ func (b *backlog) releaseIfEmptyLocked() {
 	b.engine.keys.SetBacklog(nil)
 }
 
+// discardLocked forgets all deferred commands.
+func (b *backlog) discardLocked() {
+	b.left = 0
+	b.releaseIfEmptyLocked()
+}
+
 // holdsSlot reports whether a slot has deferred commands.
 func (b *backlog) holdsSlot(slot uint16) bool {
 	return b.slots != nil && len(b.slots[slot]) > 0

@@ -27,7 +27,7 @@ type ReadFailures interface {
 
 // failRead answers a read of a batch that has met damage or panicked, and returns nil if the entry can continue.
 func (e *Engine) failRead(b *Batch, i int, err error) error {
-	affectsOnlyRead := b.calls[i].Local && (errors.Is(err, store.ErrCorrupt) || errors.Is(err, panics.Err))
+	affectsOnlyRead := b.calls[i].Local && (errors.Is(err, store.ErrCorrupt) || errors.Is(err, panics.Err) || keyspace.MayBeHollow(err))
 	if to, ok := b.Replies.(ReadFailures); ok && affectsOnlyRead && to.ReadFailed(i, err) {
 		e.tx.ClearErr()
 		return nil
@@ -42,6 +42,9 @@ func (e *Engine) prepare(stamp int64, commands []byte, b *Batch) error {
 		return err
 	}
 	err := e.warmFor(stamp, commands, b)
+	if keyspace.MayBeHollow(err) {
+		return nil
+	}
 	if err == nil || !errors.Is(err, store.ErrCorrupt) || e.backlogFailed() {
 		return err
 	}

@@ -52,10 +52,14 @@ func (e *Engine) history() History {
 // AwaitsCheckpoint reports whether Apply is waiting for the checkpoint in progress.
 func (e *Engine) AwaitsCheckpoint() bool { return e.keys.IsExposed() }
 
-// runLogged is runCommand for a command of the log, and undoes its stopped scripts.
+// runLogged is runCommand for a command of the log, and undoes its stopped scripts. See also hollow.go.
 func (e *Engine) runLogged(c *queuedCommand, w reply.Writer) error {
 	if e.tx.NextCommand() {
 		return errReached
+	}
+	if keys := e.tx.Mending(); keys != nil {
+		_, err := e.mend(keys)
+		return err
 	}
 	err := e.runCommand(c, w)
 	for errors.Is(err, keyspace.ErrScriptStopped) {
@@ -67,6 +71,12 @@ func (e *Engine) runLogged(c *queuedCommand, w reply.Writer) error {
 		if e.keys.CancelRedo() && err == nil {
 			return errors.New("a command has not reached its stopped script again")
 		}
+	}
+	if err == nil {
+		return nil
+	}
+	if missing, ok := errors.AsType[*keyspace.MissingNodeError](err); ok && missing.IsLogged {
+		return e.replaceByMending(c, missing.Key, err)
 	}
 	return err
 }

@@ -233,8 +233,8 @@ type truncatable interface {
 	Truncate(n int)
 }
 
-// runRidingRead runs a read of a transaction inside Apply. If the read panics, it fails alone, because other replicas skip it and
-// apply the remaining writes.
+// runRidingRead runs a read of a transaction inside Apply. If the read panics or meets a hollow key, it fails alone, because other
+// replicas skip it and apply the remaining writes.
 func runRidingRead(tx *keyspace.Tx, c *Nested, w reply.Writer) {
 	out, canTruncate := w.(truncatable)
 	start := 0
@@ -242,11 +242,20 @@ func runRidingRead(tx *keyspace.Tx, c *Nested, w reply.Writer) {
 		start = out.Len()
 	}
 	completed := tx.Guard(func() { c.Descriptor.runNested(tx, c.Args, w, false) })
-	if !completed && canTruncate && errors.Is(tx.Err(), panics.Err) {
-		tx.ClearErr()
-		out.Truncate(start)
-		w.Error(panics.Reply)
+	var failure string
+	switch err := tx.Err(); {
+	case err == nil || !canTruncate:
+		return
+	case !completed && errors.Is(err, panics.Err):
+		failure = panics.Reply
+	case keyspace.MayBeHollow(err):
+		failure = "ERR " + err.Error()
+	default:
+		return
 	}
+	tx.ClearErr()
+	out.Truncate(start)
+	w.Error(failure)
 }
 
 // Resolve returns the descriptor that runs a logged call of c. That is the subcommand named in args, or for a SET or

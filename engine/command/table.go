@@ -26,7 +26,7 @@ func commandFamilies() [][]Command {
 		databaseSettingsCommands, clockCommands,
 		metaCommands,
 		importCommands,
-		slotCommands,
+		slotCommands, mendCommands,
 		indexCommands,
 		feedCommands,
 		debugCommands,

@@ -385,6 +385,20 @@ func (sp *Space) Stored(n uint16) uint32 {
 // SetComplete records that every stored key of slot n now has an entry.
 func (f *Front) SetComplete(sp *Space, n uint16) { f.setComplete(sp, sp.slotFor(n), true) }
 
+// SetIncomplete makes lookups in slot n read the store.
+func (f *Front) SetIncomplete(sp *Space, n uint16) { f.setComplete(sp, sp.slotFor(n), false) }
+
+// Recount replaces a counter of live keys that was too low, and may have wrapped around.
+func (f *Front) Recount(sp *Space, n uint16, count uint32) {
+	s, sum := sp.slotFor(n), int64(0)
+	s.count, s.stored = count, uint32(max(int32(s.stored), int32(count)))
+	for _, other := range sp.pages[n/pageSlots] {
+		sum += int64(int32(other.count))
+	}
+	sp.live += sum - sp.sums[n/pageSlots]
+	sp.sums[n/pageSlots] = sum
+}
+
 func (f *Front) setComplete(sp *Space, s *slot, complete bool) {
 	if s.complete == complete {
 		return

@@ -3,7 +3,6 @@ package keyspace
 import (
 	"bytes"
 	"errors"
-	"fmt"
 
 	"github.com/zeebo/xxh3"
 
@@ -457,11 +456,6 @@ func (h *collectionHome) Node(id uint32) []byte {
 	return node
 }
 
-// missingNodeError returns errNodeMissing with the collection's key, which can still be deleted.
-func (h *collectionHome) missingNodeError() error {
-	return fmt.Errorf("%w: delete the key %.200q of database %d", errNodeMissing, h.key, h.db)
-}
-
 // detachedNode returns a node from the transaction's view. Each node is a step of a long read.
 func (h *collectionHome) detachedNode(id uint32) ([]byte, error) {
 	h.tx.endStep()
@@ -587,6 +581,8 @@ func (h *collectionHome) RemoveUnreadNode(id uint32) (size int) {
 	default:
 		if size, err = h.tx.storedNodeSize(&l); err == nil {
 			h.tx.removeColdNode(&l, size)
+		} else if errors.Is(err, errNodeMissing) {
+			err = h.missingNodeError()
 		}
 	}
 	if err != nil {

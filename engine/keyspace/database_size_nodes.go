@@ -83,10 +83,15 @@ func (tx *Tx) storedNodeSize(l *front.Loc) (size int, err error) {
 		return len(it.Value), err
 	}
 	defer tx.noteWait(tx.ks.fills.now())
+	found := false
 	err = tx.ks.store.HeadsAt(storePosition(l), func(_ []byte, head store.Head) (err error) {
+		found = true
 		_, size, err = decodeHead(head)
 		return err
 	})
+	if err == nil && !found {
+		return 0, errNodeMissing
+	}
 	return size, err
 }
 

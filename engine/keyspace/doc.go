@@ -53,6 +53,7 @@
 //	slots.go       slot ownership and the steps of a migration
 //	export.go      copying slots to another shard
 //	import.go      receiving slots from another shard
+//	hollow.go      large keys that migrations of earlier releases have left without nodes
 //	catalog.go     the slot tables, libraries, scripts, indexes, feeds and settings, as one value
 //	libraries.go   function libraries
 //	scripts*.go    scripts that the log refers to by hash

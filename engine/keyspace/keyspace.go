@@ -153,6 +153,8 @@ type Keyspace struct {
 	watched            watchedSizes
 	slotAverages       slotAverages
 	unconfirmed        PopIndex
+	hasImported        atomic.Bool         // see HasImported
+	suspect            atomic.Pointer[Key] // see TakeSuspect
 	drainStarts        [Databases]atomic.Pointer[loggedDrainStart]
 	dequeuedAt         [Databases]atomic.Int64
 	queues             queueMarks

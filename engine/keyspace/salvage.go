@@ -27,6 +27,9 @@ type Salvage struct {
 	losses []store.Loss
 	runs   []store.Loss // the losses of unknown keys
 	large  map[collectionID]*salvagedCollection
+	counts map[collectionID]int64 // of the nodes in each slot; the number is 0
+
+	hollow, incomplete int // keys that lack nodes, none of which is unreadable
 
 	olderRecords map[string][]byte // they replace lost ones; by stored key
 
@@ -39,7 +42,9 @@ type Salvage struct {
 // salvagedCollection is a large collection whose root is readable.
 type salvagedCollection struct {
 	key     displacedKey
-	missing int64 // nodes that the root counts and the walk has not met
+	nodes   int64 // that the root counts
+	missing int64 // those that the walk has not met
+	isTree  bool  // it cannot be used without all of them
 	broken  bool
 }
 
@@ -56,7 +61,7 @@ func (ks *Keyspace) NewSalvage() (*Salvage, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Salvage{ks: ks, view: view, dbs: map[uint32]int{}, large: map[collectionID]*salvagedCollection{},
+	s := &Salvage{ks: ks, view: view, dbs: map[uint32]int{}, large: map[collectionID]*salvagedCollection{}, counts: map[collectionID]int64{},
 		olderRecords: map[string][]byte{}, doubts: map[displacedKey]doubt{}, spaceDoubts: map[uint32]doubt{}}
 	for db, sp := range ks.mu.dbs {
 		s.dbs[sp.Number] = db
@@ -71,10 +76,33 @@ func (ks *Keyspace) NewSalvage() (*Salvage, error) {
 		nodes := store.InRun(id.space, id.slot, id.number<<value.NodeBits, (id.number+1)<<value.NodeBits)
 		if c.broken = c.missing != 0 && slices.ContainsFunc(s.losses, func(l store.Loss) bool { return l.Overlaps(nodes) }); c.broken {
 			s.setDoubt(c.key, lost)
+		} else if c.missing > 0 {
+			s.noteMissingNodes(id, c)
 		}
 	}
 	return s, nil
 }
+
+// noteMissingNodes classifies a collection that lacks nodes although none is unreadable.
+func (s *Salvage) noteMissingNodes(id collectionID, c *salvagedCollection) {
+	db := s.dbs[c.key.space]
+	counter, count := nodeCounter(s.ks.mu.dbs[db].Nodes, id.slot), s.counts[collectionID{space: id.space, slot: id.slot}]
+	switch {
+	case s.ks.SlotsOf(db).hidden(Slot([]byte(c.key.key))): // it is being imported or removed
+	case s.ks.HasImported() && c.missing == c.nodes && isHollow(c.nodes, counter, count):
+		s.hollow++
+	case c.isTree:
+		c.broken = true
+		s.incomplete++
+		s.setDoubt(c.key, lost)
+	}
+}
+
+// Hollow returns the number of hollow keys, which are no damage. WriteRest keeps them.
+func (s *Salvage) Hollow() int { return s.hollow }
+
+// LacksNodes reports whether keys are lost because some of their nodes do not exist. Losses does not include those.
+func (s *Salvage) LacksNodes() bool { return s.incomplete > 0 }
 
 // walk is store.View.Salvage, and also visits the records in lost runs that the sieve finds.
 func (s *Salvage) walk(record func(stored, value []byte) error, onLoss func(store.Loss) error) error {
@@ -108,6 +136,7 @@ func (s *Salvage) noteRecord(stored, record []byte) error {
 		return nil
 	}
 	if p.Namespace&store.Nodes != 0 {
+		s.counts[collectionID{space: p.Namespace, slot: p.Slot}]++
 		if c := s.large[collectionOfNode(p)]; c != nil {
 			c.missing--
 		}
@@ -117,7 +146,9 @@ func (s *Salvage) noteRecord(stored, record []byte) error {
 	if db, known := s.dbs[p.Namespace]; err == nil && known && it.Enc == value.Large {
 		number, nodes, _ := collection.Nodes(it.Value)
 		at := s.ks.mu.placements.lookup(s.ks.mu.dbs[db], p.Slot, key)
-		s.large[collectionID{at.nodes.Number, at.slot, number}] = &salvagedCollection{key: displacedKey{p.Namespace, string(key)}, missing: int64(nodes)}
+		s.large[collectionID{at.nodes.Number, at.slot, number}] = &salvagedCollection{
+			key: displacedKey{p.Namespace, string(key)}, nodes: int64(nodes), missing: int64(nodes), isTree: !it.Kind.IsWhole(),
+		}
 	}
 	return err
 }

@@ -196,6 +196,9 @@ func (tx *Tx) StepSlotsIn(named DatabaseSet, step SlotStep, id, attempt uint64, 
 			tx.SetLibraries(nil)
 		}
 		m.catchesUp = false
+		if id != 0 {
+			tx.ks.hasImported.Store(true)
+		}
 		m.importAttempt, m.appliedEntries, m.numberOffset, m.spoiled, m.sealed, m.pendingRemovals = attempt, 0, tx.ks.mu.lastCollection, false, false, nil
 	case (step == Own && imports || step == Seal) && m.spoiled, step == Own && imports && !m.sealed && id != 0:
 		return ErrSpoiled
@@ -325,6 +328,7 @@ func (ks *Keyspace) forgetMigrations(keep uint64) (before int) {
 	}
 	gone := ks.mu.migrations[i].id
 	ks.mu.lastForgotten = max(ks.mu.lastForgotten, gone)
+	ks.hasImported.Store(true) // as decodeSlots must assume
 	ks.mu.migrations = slices.Delete(ks.mu.migrations, i, i+1)
 	if gone < keep {
 		return 1

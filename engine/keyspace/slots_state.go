@@ -133,5 +133,7 @@ func (ks *Keyspace) decodeSlots(r *stateReader, version byte) (*Ownership, error
 	if !r.ok {
 		return nil, fmt.Errorf("%w: bad migrations", ErrState)
 	}
+	isImport := func(m migration) bool { return m.importAttempt != 0 }
+	ks.hasImported.Store(ks.mu.lastForgotten != 0 || slices.ContainsFunc(ks.mu.migrations, isImport))
 	return newOwnership(groups, byDatabase), nil
 }

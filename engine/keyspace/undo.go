@@ -1,6 +1,7 @@
 package keyspace
 
 import (
+	"bytes"
 	"errors"
 	"maps"
 	"slices"
@@ -30,7 +31,8 @@ type scriptPosition struct {
 // undoState is a keyspace's record of stopped scripts. Only the applying goroutine uses it.
 type undoState struct {
 	skipped map[scriptPosition]skippedScript // the stopped scripts after the checkpoint
-	target  scriptPosition                   // the latest of them
+	mended  map[scriptPosition][]Key         // the commands after the checkpoint that were replaced by calls of Mend
+	target  scriptPosition                   // the latest of either
 
 	// These are set from BeginRedo until the target is reached.
 	redoing     bool
@@ -102,6 +104,38 @@ func (tx *Tx) UndoScript(call ScriptCall) {
 	tx.fail(ErrScriptStopped)
 }
 
+// UndoCommand makes the current command, which has failed, the target of the next redo. The caller ends that with EndRedo.
+func (tx *Tx) UndoCommand() {
+	tx.ks.undo.target = tx.commandPosition()
+	tx.ks.hub.notifyReplaced()
+}
+
+func (tx *Tx) commandPosition() scriptPosition {
+	at := tx.undo.position
+	at.part = 0
+	return at
+}
+
+// RememberMending records that the current command was replaced by calls of Mend, because a redo cannot undo it again.
+func (tx *Tx) RememberMending(keys []Key) {
+	u := &tx.ks.undo
+	if u.mended == nil {
+		u.mended = map[scriptPosition][]Key{}
+	}
+	at := tx.commandPosition()
+	for _, k := range keys {
+		u.mended[at] = append(u.mended[at], Key{k.DB, bytes.Clone(k.Key)})
+	}
+}
+
+// Mending returns the keys that RememberMending has recorded for the current command, or nil.
+func (tx *Tx) Mending() []Key {
+	if mended := tx.ks.undo.mended; len(mended) > 0 {
+		return mended[tx.commandPosition()]
+	}
+	return nil
+}
+
 // SkipsScript reports whether the script that is about to run has been stopped before. The caller then does nothing, not even reply.
 func (tx *Tx) SkipsScript() bool {
 	if !tx.UndoesScripts() || len(tx.ks.undo.skipped) == 0 {
@@ -115,7 +149,10 @@ func (tx *Tx) SkipsScript() bool {
 	tx.ks.longScripts.Verdicts.SkipTo(s.nextScript)
 	tx.undo.undone = append(tx.undo.undone, s.call)
 	if u.redoing && tx.undo.position == u.target {
-		tx.endRedo()
+		ks := tx.ks
+		stopped := StoppedScript{s.call, ks.fills.now() - u.begunAt}
+		ks.longScripts.undone = append(ks.longScripts.undone[max(len(ks.longScripts.undone)-maxUndone, 0):], stopped)
+		tx.EndRedo()
 	}
 	return true
 }
@@ -144,6 +181,7 @@ func (ks *Keyspace) BeginRedo(exposed bool) error {
 	u.begunAt, u.subscribers, u.indexes = ks.fills.now(), ks.admission.subscribers, ks.catalog().indexes
 	m, _ := ks.store.Meta()
 	maps.DeleteFunc(u.skipped, func(at scriptPosition, _ skippedScript) bool { return at.index <= m.Index })
+	maps.DeleteFunc(u.mended, func(at scriptPosition, _ []Key) bool { return at.index <= m.Index })
 	ks.mu.feedTracker = nil // it may hold records of the script
 	if err := ks.returnToCheckpointLocked(); err != nil {
 		return err
@@ -160,8 +198,8 @@ func (ks *Keyspace) LoadDuringRedo(load func()) {
 	load()
 }
 
-// endRedo resumes the notifications, after the last command that is redone.
-func (tx *Tx) endRedo() {
+// EndRedo resumes the notifications, after the last command that is redone.
+func (tx *Tx) EndRedo() {
 	ks, u := tx.ks, &tx.ks.undo
 	if a := u.subscribers; a != nil {
 		tx.notify.subscribers, tx.notify.recorder = a, a.recorder
@@ -171,8 +209,6 @@ func (tx *Tx) endRedo() {
 	if l := ks.mu.indexListener; l != nil && !slices.Equal(u.indexes, ks.catalog().indexes) {
 		l.DefinitionsChanged(tx.index, ks.catalog().indexes)
 	}
-	stopped := StoppedScript{u.skipped[u.target].call, ks.fills.now() - u.begunAt}
-	ks.longScripts.undone = append(ks.longScripts.undone[max(len(ks.longScripts.undone)-maxUndone, 0):], stopped)
 	ks.CancelRedo()
 }
 
@@ -183,7 +219,7 @@ func (ks *Keyspace) CancelRedo() (wasRedoing bool) {
 		return false
 	}
 	ks.trace = u.trace
-	*u = undoState{skipped: u.skipped}
+	*u = undoState{skipped: u.skipped, mended: u.mended}
 	return true
 }
 
@@ -194,7 +230,7 @@ func (ks *Keyspace) IsRedoing() bool { return ks.undo.redoing }
 func (ks *Keyspace) CanRedo() bool { return !ks.mu.replaying && !ks.undo.redoing }
 
 // ForgetStoppedScripts is called when other entries may follow the checkpoint than before. The caller holds the exclusive lock.
-func (ks *Keyspace) ForgetStoppedScripts() { ks.undo.skipped = nil }
+func (ks *Keyspace) ForgetStoppedScripts() { ks.undo.skipped, ks.undo.mended = nil, nil }
 
 // maxUndone limits the scripts that wait for TakeUndone.
 const maxUndone = 64

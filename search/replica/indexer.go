@@ -422,7 +422,7 @@ func (x *indexer) updateKey(b *index.Batch, i int, key []byte) (_ *index.Batch, 
 		}
 		return err
 	})
-	if errors.Is(err, store.ErrCorrupt) { // the key gets a placeholder; a repair rebuilds the index
+	if isDamage(err) { // the key gets a placeholder; a repair rebuilds the index
 		fields, err = source.Unreadable(def), nil
 	}
 	if fields != nil && def.Temporary {
@@ -445,7 +445,7 @@ func (x *indexer) updateKey(b *index.Batch, i int, key []byte) (_ *index.Batch, 
 func (x *indexer) retry(read func() error) error {
 	for attempt := 1; ; attempt++ {
 		err := read()
-		if err == nil || errors.Is(err, store.ErrCorrupt) || attempt == maxReadRetries {
+		if err == nil || isDamage(err) || attempt == maxReadRetries {
 			return err
 		}
 		select {
@@ -455,3 +455,6 @@ func (x *indexer) retry(read func() error) error {
 		}
 	}
 }
+
+// isDamage reports whether an error concerns only the key that was read, and lasts until that is repaired or removed.
+func isDamage(err error) bool { return errors.Is(err, store.ErrCorrupt) || keyspace.MayBeHollow(err) }

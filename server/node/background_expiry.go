@@ -27,7 +27,7 @@ const (
 )
 
 // expireKeys searches for expired keys hz times a second and deletes them through the log, until ctx ends. On leaders
-// it also polls blocked clients and deletes the progress of cancelled imports.
+// it also polls blocked clients and hollow keys, and deletes the progress of cancelled imports.
 func (n *Node) expireKeys(ctx context.Context) {
 	repeatHz(ctx, func() int { return n.config.Load().HZ }, n.Expiry.searchNow, func() {
 		if n.expirySuspended() {
@@ -38,6 +38,7 @@ func (n *Node) expireKeys(ctx context.Context) {
 			leads := sh.Group.CanRead()
 			if leads {
 				sh.Waiters.Look()
+				sh.pollHollowKeys()
 			}
 			if sh.Runs(jobExpire) {
 				return

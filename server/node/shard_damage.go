@@ -10,6 +10,7 @@ import (
 
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/datadir"
@@ -93,9 +94,9 @@ func (n *Node) HasDamage() bool {
 }
 
 // FailUnlessDamaged handles the error of a read. Damage has been reported by the store, and affects only that read. So
-// does a store that is being replaced, by a repair or a snapshot. Any other error ends the process.
+// does a store that is being replaced, by a repair or a snapshot, and a hollow key. Any other error ends the process.
 func (n *Node) FailUnlessDamaged(err error) {
-	if !errors.Is(err, store.ErrCorrupt) && !errors.Is(err, store.ErrReplacing) {
+	if !errors.Is(err, store.ErrCorrupt) && !errors.Is(err, store.ErrReplacing) && !keyspace.MayBeHollow(err) {
 		n.Fatal(err)
 	}
 }

@@ -186,7 +186,11 @@ func (r *repairJob) repairGroup(ctx context.Context, group uint32) error {
 				return err
 			}
 			defer func() { err = errors.Join(err, s.Close()) }()
-			if replace = unrestored || len(s.Losses()) > 0; !replace {
+			if n := s.Hollow(); n > 0 {
+				r.say("%s: %d deleted keys have returned without contents after a move; the server removes them", groupName(group), n)
+			}
+			replace = unrestored || len(s.Losses()) > 0 || s.LacksNodes()
+			if !replace {
 				r.say("%s: intact", groupName(group))
 				return nil
 			}
@@ -284,10 +288,12 @@ func (r *repairJob) salvage(ctx context.Context, group uint32, s *keyspace.Salva
 	defer func() { err = errors.Join(err, to.Abort()) }()
 	r.printLosses(group, s)
 	complete := false
-	err = r.node.WithScratchEngine("backup", group, restoreFrontBytes, func(earlier *engine.Engine) (_ bool, err error) {
-		complete, err = r.useBackup(ctx, group, s, damaged, earlier, to)
-		return false, err
-	})
+	if !s.LacksNodes() { // a backup supplies only records that are unreadable
+		err = r.node.WithScratchEngine("backup", group, restoreFrontBytes, func(earlier *engine.Engine) (_ bool, err error) {
+			complete, err = r.useBackup(ctx, group, s, damaged, earlier, to)
+			return false, err
+		})
+	}
 	switch {
 	case err != nil:
 		return false, err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/internal/panics"
 	"github.com/larder-db/larder/raftfsm/reads"
@@ -93,6 +94,8 @@ func (s *session) runResident(r *request, ls *loopShard, desc *command.Command, 
 		return w, outcome, s.awaitSlot(r, ls.shard, ls.reader.Refusal())
 	case errors.Is(err, panics.Err):
 		return w, outcome, s.fail(r, panics.Reply)
+	case keyspace.MayBeHollow(err):
+		return w, outcome, s.fail(r, s.host.readFailure(r.entry.Name, err))
 	}
 	// Unless the cause is damage on disk, state that Apply produced is unreadable, which ends the process.
 	s.host.Node.FailUnlessDamaged(fmt.Errorf("the data cannot be read: %w", err))

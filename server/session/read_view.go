@@ -273,5 +273,8 @@ func (h *Host) readFailure(command string, err error) string {
 		return panics.Reply
 	}
 	h.Log.Error("read failed: stored data is unreadable", "command", command, "error", err)
+	if missing, ok := errors.AsType[*keyspace.MissingNodeError](err); ok {
+		return "ERR " + missing.Error()
+	}
 	return Unreadable
 }

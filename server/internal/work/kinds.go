@@ -28,6 +28,7 @@ const (
 	MigrationImport      // the same on the target's leader
 	Backup               // reading snapshots for backups and exports
 	Scrub                // verifying files, and comparing replicas
+	HollowSweep          // searching for large keys without nodes
 	Warmup               // listing hot keys, and loading keys that no client has asked for
 	IndexBuild           // scanning keys for a new search index
 	RDBExport            // also the first copy for a Redis replica
@@ -74,6 +75,7 @@ var policies = [Kinds]policy{
 	MigrationImport: {name: "migration-import", priority: redundancy},
 	Backup:          {name: "backup", priority: requested},
 	Scrub:           {name: "scrub", priority: requested, restFactor: 200, diskByteCost: 4 * time.Nanosecond},
+	HollowSweep:     {name: "hollow-sweep", priority: requested},
 	Warmup:          {name: "warm-up", priority: warming},
 	IndexBuild:      {name: "index-build", priority: indexing},
 	RDBExport:       {name: "rdb-export", priority: reading},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/forwarding/redelivery"
 	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/zeebo/xxh3"
 )
 
 // This file connects the node to package redelivery.
@@ -40,7 +42,16 @@ func (n *Node) openOutbox(id metadata.NodeID) {
 	}
 }
 
-func (n *Node) trailPath() string { return filepath.Join(n.config.Load().Dir, datadir.TrailName) }
+// trailPath returns the file of the trail. A store to it can wait for a stalled disk, so it is in the directory in memory that systemd
+// provides, if there is one. Other such directories do not outlast a container's restart.
+func (n *Node) trailPath() string {
+	dir := n.config.Load().Dir
+	inMemory, _, _ := strings.Cut(os.Getenv("RUNTIME_DIRECTORY"), ":")
+	if absolute, err := filepath.Abs(dir); err == nil && inMemory != "" {
+		return filepath.Join(inMemory, fmt.Sprintf("tickets-%016x", xxh3.HashString(absolute)))
+	}
+	return filepath.Join(dir, datadir.TrailName)
+}
 
 // useTrail opens or creates the outbox's trail, unless that is open. A node creates it only once it has joined its cluster, so that a
 // failed first start leaves an empty directory.
@@ -61,7 +72,7 @@ func (n *Node) useTrail() {
 	n.deliveries.hasTrail = true
 }
 
-// openTrail returns the trail in the data directory. A simulated file system provides the memory for it, or else there is none.
+// openTrail returns the trail at trailPath. A simulated file system provides the memory for it, or else there is none.
 func (n *Node) openTrail(failed func(error)) (*redelivery.Trail, error) {
 	if simulated, ok := n.options.Files.(interface{ MappedWords(int) []atomic.Uint64 }); ok {
 		return redelivery.NewTrail(simulated.MappedWords(redelivery.TrailWords)), nil
@@ -69,7 +80,7 @@ func (n *Node) openTrail(failed func(error)) (*redelivery.Trail, error) {
 	if n.options.Files != nil {
 		return nil, nil
 	}
-	dir, err := os.Open(n.config.Load().Dir)
+	dir, err := os.Open(filepath.Dir(n.trailPath()))
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/sys/nonblock"
 	"golang.org/x/sys/unix"
 )
 
@@ -156,10 +157,26 @@ func TestAcknowledgementsAreInferredFromInput(t *testing.T) {
 type sendLog struct {
 	conn           *Conn
 	before, actual uint64
+	receipt        *nonblock.Receipt
+	counted        uint64
 }
 
-func (l *sendLog) BeforeSend()             { l.before = l.conn.OutputEnd() }
-func (l *sendLog) AfterSend(offset uint64) { l.actual = offset }
+func (l *sendLog) AwaitsSend() bool { return true }
+
+func (l *sendLog) BeforeSend(_ uint64, canCount bool) *nonblock.Receipt {
+	l.before, l.receipt = l.conn.OutputEnd(), nil
+	if canCount {
+		l.receipt = new(nonblock.Receipt)
+	}
+	return l.receipt
+}
+
+func (l *sendLog) AfterSend(offset uint64) {
+	l.actual = offset
+	if l.receipt != nil {
+		l.counted += l.receipt.Bytes()
+	}
+}
 
 func TestWatcherLearnsWhatStaysInTheProcess(t *testing.T) {
 	const size = 32 << 20 // more than the sockets hold
@@ -176,5 +193,8 @@ func TestWatcherLearnsWhatStaysInTheProcess(t *testing.T) {
 	})
 	if got.before != size || got.actual >= size {
 		t.Errorf("%d bytes were announced and %d sent, want %d and fewer", got.before, got.actual, size)
+	}
+	if got.counted != got.actual {
+		t.Errorf("the receipts have %d bytes, want %d", got.counted, got.actual)
 	}
 }

@@ -87,7 +87,9 @@ func (p *epoll) sendBatch(dirty []*Conn) {
 		if t.ring.full() {
 			break
 		}
-		c.beforeSend()
+		if c.isSendAwaited() { // the results of a ring do not outlive the process
+			continue
+		}
 		t.ring.add(ringSend, s.sysfd, c.out.tail, len(t.sockets))
 		t.sockets = append(t.sockets, s)
 	}

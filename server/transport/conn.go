@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/larder-db/larder/internal/sys/nonblock"
 	"github.com/larder-db/larder/server/internal/limits/spool"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -34,9 +35,10 @@ type Conn struct {
 
 	out           output
 	lastRead      time.Time
-	pausedInputAt time.Time   // see InputDelay
-	acks          *ackState   // nil until ExpectAck is called
-	sendWatcher   SendWatcher // may be nil
+	pausedInputAt time.Time         // see InputDelay
+	acks          *ackState         // nil until ExpectAck is called
+	sendWatcher   SendWatcher       // may be nil
+	receipt       *nonblock.Receipt // the watcher's, during a flush; may be nil
 
 	peerHungUp atomic.Bool   // a hang-up of which the kernel knows nothing: that of a channel, or a TLS alert
 	records    atomic.Uint32 // see HasUndecryptedInput

@@ -174,7 +174,7 @@ func (s *tlsSocket) writeSealed() error {
 		memory.Add(-int64(len(s.unwritten)))
 		records = append(s.unwritten, records...)
 	}
-	n, errno := nonblock.Write(s.sysfd, records)
+	n, errno := s.c.receipt.Write(s.sysfd, records)
 	switch rest := records[n:]; {
 	case len(rest) == 0:
 		s.unwritten, s.plainSize = nil, 0

@@ -4,7 +4,7 @@
 //
 //  2. The pop is logged with the ticket, and keeps its elements in the shard's state (keyspace.Unconfirmed).
 //
-//  3. The node marks the ticket sent just before it passes the reply to the kernel, and delivered once the client's host has
+//  3. The node marks the ticket sent as it passes the reply to the kernel, and delivered once the client's host has
 //     acknowledged it. It cancels the ticket if the reply is an error, or if the connection ends first.
 //
 //  4. The shard's leader asks the node about the tickets that it finds in the state (Resolver), and deletes or returns their elements:
@@ -40,6 +40,7 @@ import (
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/lock"
+	"github.com/larder-db/larder/internal/sys/nonblock"
 )
 
 const (
@@ -67,6 +68,8 @@ type Outbox struct {
 
 	// ResetPops counts the pops that return because their client reset its connection after the reply was written.
 	ResetPops atomic.Int64
+
+	senders atomic.Int32
 
 	mu struct {
 		lock.Leaf
@@ -129,7 +132,25 @@ func (o *Outbox) Issue() keyspace.Ticket {
 	return keyspace.Ticket{Node: o.node, Number: o.mu.lastNumber}
 }
 
-// MarkSent records whether the kernel may have the whole reply of a pending ticket. The mark must precede the send.
+// NewSender returns a number for an event loop, which identifies its receipt.
+func (o *Outbox) NewSender() int { return int(o.senders.Add(1) - 1) }
+
+// BeginSend resets and returns the receipt of a sender, or nil if the trail has none. No ticket may depend on it any more.
+func (o *Outbox) BeginSend(sender int) *nonblock.Receipt {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mu.trail.resetReceipt(sender)
+}
+
+// MarkSending tells the next process that a pending ticket was sent if the sender's receipt has the given bytes. MarkSent must follow
+// the send.
+func (o *Outbox) MarkSending(t keyspace.Ticket, sender int, bytes uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mu.trail.setCondition(t.Number, sender, bytes)
+}
+
+// MarkSent records whether the kernel may have the whole reply of a pending ticket. This mark or MarkSending must precede the send.
 func (o *Outbox) MarkSent(t keyspace.Ticket, isSent bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

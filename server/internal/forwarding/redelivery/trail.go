@@ -3,11 +3,13 @@ package redelivery
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"runtime/debug"
 	"sync/atomic"
 	"unsafe"
 
+	"github.com/larder-db/larder/internal/sys/nonblock"
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
 )
@@ -17,15 +19,21 @@ import (
 //
 // The file consists of 8-byte words in the machine's byte order. The first is a hash of trailFormat and the page cache's ID, and the
 // second is the number of the latest ticket. Ticket n has word 2 + n % trailSlots, with the value n<<stateBits | state, until a
-// later ticket takes it.
+// later ticket takes it. A condition for each of those words follows, and then a nonblock.Receipt for each event loop. A condition is 0,
+// except while the ticket's reply is being sent. It is then sender<<32 | bytes, and the reply was sent if that receipt has those bytes.
 //
-// A ticket may lack a word. But one that has the state stateUnsent has certainly not been sent.
+// A ticket may lack a word. But one that has the state stateUnsent, and no condition that is met, has certainly not been sent.
 
 const (
-	trailFormat = "larder tickets 1 "
+	trailFormat = "larder tickets 2 "
 	trailSlots  = 1<<16 - 2
+	maxSenders  = 256 // with receipts
+
+	firstCondition = 2 + trailSlots
+	firstReceipt   = 2 * firstCondition
+
 	// TrailWords is the length of a trail.
-	TrailWords = 2 + trailSlots
+	TrailWords = firstReceipt + maxSenders*nonblock.ReceiptWords
 	trailBytes = 8 * TrailWords
 	stateBits  = 2
 )
@@ -98,14 +106,57 @@ func (t *Trail) access(use func()) {
 
 func (t *Trail) word(number uint64) *atomic.Uint64 { return &t.words[2+number%trailSlots] }
 
-// each visits the recorded tickets.
+func (t *Trail) condition(number uint64) *atomic.Uint64 {
+	return &t.words[firstCondition+number%trailSlots]
+}
+
+func (t *Trail) receipt(sender uint64) *nonblock.Receipt {
+	return nonblock.ReceiptIn((*[nonblock.ReceiptWords]atomic.Uint64)(t.words[firstReceipt+sender%maxSenders*nonblock.ReceiptWords:]))
+}
+
+// each visits the recorded tickets. It first decides their conditions, so that the receipts can be reused.
 func (t *Trail) each(visit func(number uint64, state ticketState)) {
 	t.access(func() {
 		for slot := range uint64(trailSlots) {
 			w := t.word(slot).Load()
-			if state := ticketState(w % (1 << stateBits)); state != stateFree {
-				visit(w>>stateBits, state)
+			number, state := w>>stateBits, ticketState(w%(1<<stateBits))
+			if c := t.condition(slot).Load(); c != 0 {
+				if state == stateUnsent && t.receipt(c>>32).Bytes() >= c&math.MaxUint32 {
+					state = stateSent
+				}
+				t.set(slot, number, state)
 			}
+			if state != stateFree {
+				visit(number, state)
+			}
+		}
+	})
+}
+
+// set stores a ticket's word, and only then clears its condition.
+func (t *Trail) set(slot, number uint64, state ticketState) {
+	t.word(slot).Store(number<<stateBits | uint64(state))
+	if c := t.condition(slot); c.Load() != 0 {
+		c.Store(0)
+	}
+}
+
+// resetReceipt returns the empty receipt of a sender, or nil.
+func (t *Trail) resetReceipt(sender int) (r *nonblock.Receipt) {
+	if sender < maxSenders {
+		t.access(func() {
+			t.receipt(uint64(sender)).Set(0)
+			r = t.receipt(uint64(sender))
+		})
+	}
+	return r
+}
+
+// setCondition gives a ticket a condition, if it has a word. bytes is positive.
+func (t *Trail) setCondition(number uint64, sender int, bytes uint64) {
+	t.access(func() {
+		if t.word(number).Load()>>stateBits == number {
+			t.condition(number).Store(uint64(sender)<<32 | min(bytes, math.MaxUint32))
 		}
 	})
 }
@@ -134,8 +185,8 @@ func (t *Trail) begin(number uint64, pending *ticketSet) (ok bool) {
 // update changes the state of a ticket, if that has a word.
 func (t *Trail) update(number uint64, state ticketState) {
 	t.access(func() {
-		if w := t.word(number); w.Load()>>stateBits == number {
-			w.Store(number<<stateBits | uint64(state))
+		if t.word(number).Load()>>stateBits == number {
+			t.set(number, number, state)
 		}
 	})
 }

@@ -5,7 +5,7 @@
 // # Invariants
 //
 //   - Each ticket is settled exactly once: it is delivered or cancelled.
-//   - A ticket is marked sent before the kernel can get the last byte of its reply.
+//   - A ticket is marked sent before the kernel can get the last byte of its reply, unless a receipt records whether it has.
 //   - A ticket is delivered only after the client's kernel has acknowledged that byte.
 //   - A closed queue has no open tickets.
 //
@@ -23,6 +23,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/invariants"
+	"github.com/larder-db/larder/internal/sys/nonblock"
 	"github.com/larder-db/larder/server/session/internal/replies"
 )
 
@@ -36,6 +37,12 @@ type Registry interface {
 	Cancel(...keyspace.Ticket)
 	// MarkSent records whether the kernel may have the whole reply.
 	MarkSent(t keyspace.Ticket, isSent bool)
+	// NewSender returns the number of an event loop.
+	NewSender() int
+	// BeginSend returns the empty receipt of a loop, or nil if it has none.
+	BeginSend(sender int) *nonblock.Receipt
+	// MarkSending makes a ticket count as sent once that receipt has the given bytes, until the next MarkSent.
+	MarkSending(t keyspace.Ticket, sender int, bytes uint64)
 	// Supersede reports that the leader confirms a delivered ticket no later than a newer one.
 	Supersede(keyspace.Ticket)
 }
@@ -67,13 +74,14 @@ type Ticket struct {
 	keyspace.Ticket
 	// LastDelivered is the number of the connection's latest ticket that was delivered before this one was issued, or 0.
 	LastDelivered uint64
+	// MayLackRoom is set on the leader for a forwarded pop, unless the client's node has stated that it has room for the reply.
+	MayLackRoom bool
 
 	// Only the client's node uses the other fields.
 	Source Source // set before Answered is called
 	// Redelivers is set before Answered is called, if the database has REDELIVER yes as far as this node knows.
 	Redelivers bool
 	state      state
-	isSent     bool   // it is marked sent
 	isReceived bool   // it has been added to Queue.received
 	minEnd     uint64 // an offset in the output at or before the end of the reply
 	// In awaitsTurn, the reply is in the output once Replies.Finished has reached until. In awaitsAck, until is an offset in
@@ -169,7 +177,7 @@ func (q *Queue) locate(t *Ticket) {
 	switch {
 	case t.state != awaitsTurn:
 	case q.replies.HasEnded(): // the reply may have been dropped, or else is about to be sent
-		q.markSent(t, q.replies.Finished() >= t.until && q.conn.OutputEnd() >= t.minEnd)
+		q.poller.registry.MarkSent(t.Ticket, q.replies.Finished() >= t.until && q.conn.OutputEnd() >= t.minEnd)
 		q.cancel(t)
 	case q.replies.Finished() >= t.until:
 		t.state, t.until = awaitsAck, q.conn.ExpectAck()
@@ -193,27 +201,34 @@ func (q *Queue) locateAll() {
 	}
 }
 
-func (q *Queue) markSent(t *Ticket, isSent bool) {
-	if t.isSent != isSent {
-		t.isSent = isSent
-		q.poller.registry.MarkSent(t.Ticket, isSent)
-	}
+// AwaitsSend implements transport.SendWatcher.
+func (q *Queue) AwaitsSend() bool {
+	q.LocateHeld()
+	return len(q.unsent) > 0
 }
 
 // BeforeSend implements transport.SendWatcher.
-func (q *Queue) BeforeSend() {
-	q.LocateHeld()
-	for _, t := range q.unsent {
-		q.markSent(t, true)
+func (q *Queue) BeforeSend(offset uint64, canCount bool) (receipt *nonblock.Receipt) {
+	p := q.poller
+	if canCount {
+		receipt = p.registry.BeginSend(p.sender)
 	}
+	for _, t := range q.unsent {
+		if receipt != nil && t.minEnd > offset {
+			p.registry.MarkSending(t.Ticket, p.sender, t.minEnd-offset)
+		} else {
+			p.registry.MarkSent(t.Ticket, true)
+		}
+	}
+	return receipt
 }
 
 // AfterSend implements transport.SendWatcher.
 func (q *Queue) AfterSend(offset uint64) {
-	q.unsent = slices.DeleteFunc(q.unsent, func(t *Ticket) bool { return t.minEnd <= offset })
 	for _, t := range q.unsent {
-		q.markSent(t, false)
+		q.poller.registry.MarkSent(t.Ticket, t.minEnd <= offset)
 	}
+	q.unsent = slices.DeleteFunc(q.unsent, func(t *Ticket) bool { return t.minEnd <= offset })
 	if len(q.unsent) == 0 && cap(q.unsent) > 1 {
 		q.unsent = nil
 	}
@@ -350,13 +365,16 @@ var intervals = [schedules]time.Duration{forAcks: pollInterval, forGrace: graceS
 // Poller polls the connections of one event loop until their replies are acknowledged. The kernel sends no event for that.
 type Poller struct {
 	registry   Registry
+	sender     int // see Registry.NewSender
 	post       func(func()) bool
 	queues     [schedules][]*Queue // if a list is not empty, a poll of it is scheduled
 	graceSteps uint64              // counts the polls for forGrace
 }
 
 // NewPoller returns a poller for the event loop on which post runs its argument.
-func NewPoller(r Registry, post func(func()) bool) *Poller { return &Poller{registry: r, post: post} }
+func NewPoller(r Registry, post func(func()) bool) *Poller {
+	return &Poller{registry: r, sender: r.NewSender(), post: post}
+}
 
 // NewQueue returns an empty queue for a connection of the poller's loop.
 func (p *Poller) NewQueue(conn Conn, replies Replies) *Queue {

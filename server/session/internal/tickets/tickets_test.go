@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/sys/nonblock"
 	"github.com/larder-db/larder/internal/test/heapsize"
 	"github.com/larder-db/larder/server/internal/forwarding/redelivery"
 )
@@ -21,14 +22,15 @@ type fixture struct {
 	output, sent, acknowledged uint64
 	finished                   uint64
 	ended                      bool
-	isSent                     map[uint64]bool // by ticket
+	isSent                     map[uint64]bool   // by ticket
+	conditions                 map[uint64]uint64 // by ticket
 	received                   uint64
 	byDefault                  bool // the database lacks REDELIVER yes
 }
 
 func run(t *testing.T, test func(t *testing.T, f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fixture{t: t, posted: make(chan func(), schedules), isSent: map[uint64]bool{}}
+		f := &fixture{t: t, posted: make(chan func(), schedules), isSent: map[uint64]bool{}, conditions: map[uint64]uint64{}}
 		f.Queue = NewPoller(registry{f}, func(poll func()) bool {
 			f.posted <- poll
 			return true
@@ -54,6 +56,12 @@ func (r registry) Issue() keyspace.Ticket {
 func (r registry) Deliver(t keyspace.Ticket) { r.record(t, 'd') }
 
 func (r registry) MarkSent(t keyspace.Ticket, isSent bool) { r.isSent[t.Number] = isSent }
+
+func (r registry) NewSender() int { return 0 }
+
+func (r registry) BeginSend(int) *nonblock.Receipt { return new(nonblock.Receipt) }
+
+func (r registry) MarkSending(t keyspace.Ticket, _ int, bytes uint64) { r.conditions[t.Number] = bytes }
 
 func (r registry) Supersede(t keyspace.Ticket) { r.fates[t.Number] = 's' }
 
@@ -82,9 +90,15 @@ func (f *fixture) answer(t *Ticket, calls uint64, hasElements bool) {
 
 // send passes the output up to an offset to the kernel.
 func (f *fixture) send(offset uint64) {
-	f.BeforeSend()
+	f.beforeSend(true)
 	f.sent = offset
 	f.AfterSend(offset)
+}
+
+func (f *fixture) beforeSend(canCount bool) {
+	if f.AwaitsSend() {
+		f.BeforeSend(f.sent, canCount)
+	}
 }
 
 // pop answers a pop with an element of ten bytes.
@@ -246,13 +260,29 @@ func TestTicketIsMarkedWhileItsReplyMayBeSent(t *testing.T) {
 		f.pop()
 		f.answer(f.Issue(), 1, true)
 		wantMarks("in the buffer", false, false)
-		f.BeforeSend()
+		f.beforeSend(false)
 		wantMarks("during a send", true, false)
 		f.AfterSend(9)
 		wantMarks("after a partial send", false, false)
 		f.finished, f.output = 1, 20
-		f.BeforeSend()
+		f.beforeSend(false)
 		wantMarks("once the held reply is in the output", true, true)
+	})
+}
+
+func TestReceiptReplacesTheMark(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.pop()
+		f.pop()
+		f.send(4)
+		f.beforeSend(true)
+		if f.isSent[0] || f.isSent[1] || f.conditions[0] != 6 || f.conditions[1] != 16 {
+			t.Errorf("during a send, the marks are %v and the conditions %v; want none, and 6 and 16 bytes", f.isSent, f.conditions)
+		}
+		f.AfterSend(19)
+		if !f.isSent[0] || f.isSent[1] {
+			t.Errorf("after the send, the marks are %v; want only the first", f.isSent)
+		}
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"net"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -126,6 +127,27 @@ func checkFailedReply(t *testing.T, setting string) {
 	awaitUnconfirmed(t, c, func(pops float64) bool { return pops == 0 })
 	if n := infoNumber(t, c, "stats", "larder_redelivered_elements"); n != 1 {
 		t.Errorf("%v elements were redelivered, want 1", n)
+	}
+}
+
+// A pop has a ticket once it is sent again. With REDELIVER no, that must not keep its element for a later return.
+func TestResentPopKeepsNothingWithRedeliverNo(t *testing.T) {
+	t.Parallel()
+	leader, follower := startPair(t, "db-config 0 redeliver no")
+	if free, known := leader.host.Node.FreeOnVolume(); known && free < 4<<30 {
+		t.Skip("with little free space, any pop keeps its elements")
+	}
+	c, worker := leader.dial(), follower.dial()
+	c.Must("DB.CONFIG 0 REDELIVER no", "+OK\r\n")
+	servertest.Eventually(t, "both nodes have the setting", func() bool {
+		return leader.host.Node.Sole().Engine.Keys().DatabaseSettings().Of(0).NoRedelivery && follower.host.Node.DatabaseSettings(0).NoRedelivery
+	})
+	worker.Must("RPUSH jobs a", ":1\r\n")
+	var hasRefused atomic.Bool
+	leader.onLoop(func() { leader.host.Forwarding.Leads = func() bool { return hasRefused.Swap(true) } })
+	worker.Must("BLPOP jobs 0", "*2\r\n"+servertest.Bulk("jobs")+servertest.Bulk("a"))
+	if n := infoNumber(t, c, "stats", "larder_unconfirmed_pops"); n != 0 || !hasRefused.Load() {
+		t.Errorf("%v pops are unconfirmed, and the leader has refused one: %t; want none after a refusal", n, hasRefused.Load())
 	}
 }
 

@@ -28,7 +28,7 @@ func (s *session) startPop(r *request) step {
 	switch {
 	case s.origin != nil:
 		if h, ok := s.origin.TakeTicket(); ok {
-			r.ticket = &tickets.Ticket{Ticket: h.Ticket, LastDelivered: h.LastDelivered}
+			r.ticket = &tickets.Ticket{Ticket: h.Ticket, LastDelivered: h.LastDelivered, MayLackRoom: !h.HasRoom}
 		}
 	case s.multi == nil:
 		d := s.host.Node.DatabaseSettings(r.db)
@@ -75,7 +75,8 @@ func (s *session) ticketHeader(c *forwardedCall) []byte {
 	c.wasSent = true
 	switch {
 	case c.ticket != nil:
-		return origin.TicketHeader{Ticket: c.ticket.Ticket, LastDelivered: c.ticket.LastDelivered}.Encode()
+		hasRoom := s.host.Node.Supports(command.ConfirmedPopsLevel) && !s.host.isShortOfReplyRoom()
+		return origin.TicketHeader{Ticket: c.ticket.Ticket, LastDelivered: c.ticket.LastDelivered, HasRoom: hasRoom}.Encode()
 	case c.silent:
 		return origin.TicketHeader{}.Encode()
 	}

@@ -32,9 +32,9 @@ func (h *Host) isShortOfReplyRoom() bool {
 }
 
 // keepsForReply reports whether the leader logs a pop with keyspace.Ticket.AtMostOnce, given that it is not covered.
-// Any ticket is a reason, because only the client's node knows its own room.
+// A ticket alone is no reason: the pop may have been resent, or its node may have outdated settings.
 func (s *session) keepsForReply(r *request, ls *loopShard) bool {
-	return r.ticket != nil || s.host.isShortOfReplyRoom() || ls.mayPopMuch(r)
+	return r.ticket != nil && r.ticket.MayLackRoom || s.host.isShortOfReplyRoom() || ls.mayPopMuch(r)
 }
 
 // mayPopWithoutTicket reports whether the call is a script or a transaction that may write.

@@ -167,6 +167,26 @@ func boundClient(admin *servertest.Client, ts *testServer) *servertest.Client {
 	return c
 }
 
+func TestFurtherDatabasesMoveNoClient(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	admin := ts.dial()
+	for db := range 5 {
+		dialIn(ts, db).Must(fmt.Sprint("SET db ", db), "+OK\r\n")
+	}
+	for _, step := range [][2]string{
+		{"db=3", "3"}, {"db=0,3", "3"}, {"reset alldbs", "3"}, {"db=4", "4"}, {"db=3,4", "4"}, {"startdb=3", "3"},
+		{"db=0,1", "0"}, {"db=1", "1"}, {"db=0,1 startdb=0", "0"}, {"reset alldbs", "0"},
+	} {
+		admin.Must("ACL SETUSER app "+step[0]+" on nopass ~* +@all", "+OK\r\n")
+		c := ts.dial()
+		c.Must("AUTH app any", "+OK\r\n")
+		if got := c.Do("GET", "db"); got != servertest.Bulk(step[1]) {
+			t.Errorf("after %s, a client is in database %q, want %s", step[0], got, step[1])
+		}
+	}
+}
+
 func TestUserWithOneDatabaseStartsInIt(t *testing.T) {
 	t.Parallel()
 	_, ts := startPair(t) // a follower, which forwards the database

@@ -164,6 +164,11 @@ func (d Denial) outranks(other Denial) bool {
 	return d != DeniedDatabase && (other == DeniedDatabase || d > other)
 }
 
+// AllowsDatabase reports whether any selector allows a database.
+func (r *Rights) AllowsDatabase(db int) bool {
+	return slices.ContainsFunc(r.selectors, func(s *Selector) bool { return s.databases.has(db) })
+}
+
 // SoleDatabase returns the only database that the selectors allow, if there is exactly one.
 func (r *Rights) SoleDatabase() (db int, ok bool) {
 	for _, s := range r.selectors {

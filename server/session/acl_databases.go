@@ -15,8 +15,8 @@ func (s *session) nextDB() int {
 	return s.db
 }
 
-// afterLogin adapts the session to its user, who may have changed. Until the client selects a database, it is in its user's only
-// one, or else in database 0. Within a transaction nothing changes, because the databases of its commands are already fixed.
+// afterLogin adapts the session to its user, who may have changed. Until the client selects a database, it is in
+// FirstDatabase. Within a transaction nothing changes, because the databases of its commands are already fixed.
 func (s *session) afterLogin() {
 	s.limits.Authenticated = !s.identity.MustLogIn()
 	isInternal := s.origin != nil || s.identity.SharesLogin() // other nodes and the console name the database themselves
@@ -35,8 +35,8 @@ func (s *session) afterLogin() {
 
 // FirstDatabase returns the database in which a user's clients start.
 func (h *Host) FirstDatabase(u *acl.User) int {
-	db, ok := u.Rights.SoleDatabase()
-	if !ok || db >= h.Config.Load().Databases || h.Node.Clustered {
+	db := u.StartDatabase()
+	if db >= h.Config.Load().Databases || h.Node.Clustered {
 		return 0
 	}
 	return db

@@ -64,6 +64,9 @@ func (m *Manager) commit(ctx context.Context, list func() []*acl.User, change fu
 			return nil, err
 		}
 		sortUsers(after)
+		if err := m.keepStartDatabases(before, after); err != nil {
+			return nil, err
+		}
 		o := diffUsers(now, before, after)
 		changed = o != nil
 		return o, nil
@@ -75,6 +78,27 @@ func (m *Manager) commit(ctx context.Context, list func() []*acl.User, change fu
 		m.Enforce()
 	}
 	return changed && err == nil, err
+}
+
+// keepStartDatabases applies acl.User.KeepingStartOf to the users of after. Both lists are sorted by name.
+func (m *Manager) keepStartDatabases(before, after []*acl.User) error {
+	v := m.Cluster.View()
+	if v == nil {
+		return nil
+	}
+	unsupported := v.Metadata.RequireLevel(acl.StartRuleLevel, "the rule startdb")
+	for i, u := range after {
+		for len(before) > 0 && before[0] != u && before[0].Name < u.Name {
+			before = before[1:]
+		}
+		switch {
+		case unsupported != nil && u.HasStartRule():
+			return unsupported
+		case unsupported == nil && len(before) > 0 && before[0] != u && before[0].Name == u.Name:
+			after[i] = u.KeepingStartOf(before[0])
+		}
+	}
+	return nil
 }
 
 // diffUsers returns the metadata operation that turns before into after, or nil if nothing changes. now holds the

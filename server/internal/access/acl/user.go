@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/larder-db/larder/engine/rights"
@@ -52,6 +53,7 @@ type User struct {
 
 	enabled, noPass bool
 	worker          bool
+	start           startRule
 	sanitize        sanitizeFlag
 	passwords       []string // SHA-256 hashes in hexadecimal
 	previous        string   // the one among them that a rotation will remove, or ""; see rotation.go
@@ -86,6 +88,9 @@ func (u *User) precompute() {
 		u.previous = ""
 	}
 	u.Rights = rights.New(u.selectors)
+	if u.start.isSet && !u.Rights.AllowsDatabase(u.start.db) {
+		u.start = startRule{}
+	}
 	u.limits = rights.Named(u.Rights.Limits(), u.Name)
 	u.text = u.describe()
 }
@@ -162,6 +167,9 @@ func (r Rules) apply(u *User, rule string) error {
 		return nil
 	}
 	if ok, err := u.Quota.apply(rule); ok {
+		return err
+	}
+	if ok, err := u.start.apply(rule); ok {
 		return err
 	}
 	switch {
@@ -251,6 +259,9 @@ func (u *User) Flags() []string {
 	}
 	if u.worker {
 		flags = append(flags, "worker")
+	}
+	if u.start.isSet {
+		flags = append(flags, startPrefix+strconv.Itoa(u.start.db))
 	}
 	switch u.sanitize {
 	case sanitizeSkip:

@@ -89,7 +89,7 @@ func TestPurgeWithShapesSparesOtherKeys(t *testing.T) {
 		t.Errorf("got %d deleted keys, want 3", deleted)
 	}
 	c.Must("EXISTS user:1:cart user:next-id user:3", ":3\r\n")
-	c.Must("CACHE.PURGE 0 user: LIKE user:{id}", "-ERR invalid shape: a brace must belong to {int}, {uuid} or {text}, or be doubled\r\n")
+	c.Must("CACHE.PURGE 0 user: LIKE user:{id}", "-ERR invalid shape: a brace must belong to {int}, {uuid}, {word} or {text}, or be doubled\r\n")
 }
 
 // TestPurgeSparesOtherDatabasesAndFeeds checks that CACHE.PURGE deletes neither the keys of other databases nor a feed's stream, and

@@ -1,6 +1,6 @@
 // Package keyshape describes the keys that a template can give, for CACHE.PURGE LIKE.
 //
-// A shape is literal text with the placeholders {int}, {uuid} and {text}. {{ and }} are literal braces.
+// A shape is literal text with the placeholders {int}, {uuid}, {word} and {text}. {{ and }} are literal braces.
 package keyshape
 
 import (
@@ -13,6 +13,7 @@ import (
 const (
 	Int  = "{int}"  // a decimal integer without leading zeros
 	UUID = "{uuid}" // in its standard form, in lower case
+	Word = "{word}" // any bytes but colons, or none
 	Text = "{text}" // any bytes, or none
 )
 
@@ -25,6 +26,7 @@ var expansions = []struct{ token, expression string }{
 	{"}}", `\}`},
 	{Int, `(?:0|-?[1-9][0-9]*)`},
 	{UUID, `[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}`},
+	{Word, `[^:]*`},
 	{Text, `.*`},
 }
 
@@ -63,7 +65,7 @@ func translate(shape string) (string, error) {
 	for shape != "" {
 		expression, length := nextToken(shape)
 		if length == 0 {
-			return "", errors.New("a brace must belong to {int}, {uuid} or {text}, or be doubled")
+			return "", errors.New("a brace must belong to {int}, {uuid}, {word} or {text}, or be doubled")
 		}
 		result.WriteString(expression)
 		shape = shape[length:]

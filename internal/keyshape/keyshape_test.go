@@ -11,6 +11,7 @@ func TestShapes(t *testing.T) {
 		{"user:{int}", "user:42 user:-1 user:0", "user: user:007 user:42:cart user:next-id xuser:1 user:1\n"},
 		{"user:{int} user:{int}:name", "user:1 user:1:name", "user:1:cart"},
 		{"s:{uuid}", "s:" + uuid, "s:1 s:" + uuid + ":lock s:" + strings.ToUpper(uuid)},
+		{"u:{word}", "u:alice u: u:\xff\n", "u:alice:cart"},
 		{"a.{text}:x", "a.:x a.\xff\n:y:x", "ab:x a.b"},
 		{Literal("o:{") + Int + Literal("}\xff"), "o:{7}\xff", "o:7 o:{7}"},
 	} {

@@ -49,6 +49,11 @@ func (s *session) apply(ctx context.Context, b batch) error {
 		}
 		groups[i] = append(work.keys, converted...)
 		s.status.deletions.Add(float64(len(groups[i])))
+		if rule := &s.Rules[i]; work.hasColon && !rule.hasWarnedOfColon {
+			rule.hasWarnedOfColon = true
+			s.Log.Warn("a column has a value with a colon, whose key a purge would leave stale: write the column as {name...}, "+
+				"and keep other data out of the prefix", "rule", rule)
+		}
 		if work.truncated {
 			s.purges.add(purgeRequest{rule: &s.Rules[i], cause: causeTruncate, from: s.applied})
 		}

@@ -357,8 +357,11 @@ func (r *ruleTables) exampleKey() string {
 	return r.rule.key(values)
 }
 
-// placeholders has the shape of the values of each output function that gives more than arbitrary text.
-var placeholders = map[string]string{"int2out": keyshape.Int, "int4out": keyshape.Int, "int8out": keyshape.Int, "uuid_out": keyshape.UUID}
+// placeholders has the shape of the values of each output function that a template may use.
+var placeholders = map[string]string{
+	"int2out": keyshape.Int, "int4out": keyshape.Int, "int8out": keyshape.Int, "uuid_out": keyshape.UUID,
+	"textout": keyshape.Word, "varcharout": keyshape.Word, "enum_out": keyshape.Word,
+}
 
 // learnPlaceholders updates the placeholders of the rule. A column that no table has, as during a migration, keeps its last one.
 func (r *ruleTables) learnPlaceholders() {
@@ -384,7 +387,11 @@ func (r *ruleTables) learnPlaceholders() {
 func (r *Rule) shape() string {
 	shape := keyshape.Literal(r.prefix())
 	for i, name := range r.columns {
-		shape += cmp.Or(r.placeholders[name], keyshape.Text) + keyshape.Literal(r.literals[i+1])
+		placeholder := r.placeholders[name]
+		if placeholder == "" || placeholder == keyshape.Word && r.spansColons[i] {
+			placeholder = keyshape.Text
+		}
+		shape += placeholder + keyshape.Literal(r.literals[i+1])
 	}
 	return shape
 }

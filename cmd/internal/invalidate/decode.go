@@ -1,6 +1,7 @@
 package invalidate
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -34,6 +35,7 @@ type ruleWork struct {
 	values     [][]byte // the columns of further keys, which are not in UTF-8 yet
 	truncated  bool
 	unknownKey bool
+	hasColon   bool // in a value that the rule's purges do not cover
 }
 
 func (b *batch) full() bool {
@@ -189,7 +191,7 @@ func (d *decoder) addKey(b *batch, x binding, tuple, old *pglogrepl.TupleData) (
 		return true
 	}
 	d.key, d.values = append(d.key[:0], x.rule.prefix()...), d.values[:0]
-	convert := false
+	convert, hasColon := false, false
 	for n, i := range x.columns {
 		if i < 0 || i >= len(tuple.Columns) {
 			return false
@@ -205,11 +207,14 @@ func (d *decoder) addKey(b *batch, x binding, tuple, old *pglogrepl.TupleData) (
 			return false
 		}
 		d.key = append(append(d.key, value.Data...), x.rule.literals[n+1]...)
+		hasColon = hasColon || !x.rule.spansColons[n] && bytes.IndexByte(value.Data, ':') >= 0
 		if d.convert {
 			d.values, convert = append(d.values, value.Data), convert || !isASCII(value.Data)
 		}
 	}
-	switch work := d.work(b, x.rule); {
+	work := d.work(b, x.rule)
+	work.hasColon = work.hasColon || hasColon
+	switch {
 	case convert:
 		for _, value := range d.values {
 			work.values = append(work.values, append([]byte{}, value...)) // not nil, which would be NULL

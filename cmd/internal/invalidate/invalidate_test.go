@@ -16,6 +16,20 @@ import (
 	"time"
 )
 
+func TestPurgeSparesLongerKeys(t *testing.T) {
+	for template, want := range map[string]string{"user:{name}": "user:{word}", "page:{name...}": "page:{text}", "page/{name}": "page/{text}"} {
+		r, err := ParseRule("t=" + template)
+		if err != nil {
+			t.Fatal(err)
+		}
+		tables := ruleTables{rule: &r, tables: []*table{{columns: []column{{Name: "name", Output: "textout"}}}}}
+		tables.learnPlaceholders()
+		if got := r.shape(); got != want {
+			t.Errorf("%s has the shape %s, want %s", template, got, want)
+		}
+	}
+}
+
 func TestParseRule(t *testing.T) {
 	for text, want := range map[string]string{
 		"users=user:{id}":               `users ["user:" ""] ["id"]`,

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/internal/test/buckettest"
@@ -238,6 +239,29 @@ func TestStopArchivesTheRestOfTheLog(t *testing.T) {
 				t.Error("the archived log lacks the last write")
 			}
 		})
+	}
+}
+
+// A restore accepts only the times up to the last complete restore point.
+func TestStopStoresARestorePoint(t *testing.T) {
+	b := &buckettest.Memory{}
+	keepIn(t, b)
+	ts := start(t, "cluster-enabled no", "backup-to bucket", "backup-interval 0", "backup-log-interval 3600")
+	ts.dial().Must("SET first 1", "+OK\r\n")
+	servertest.Eventually(t, "the first chunk is archived", func() bool {
+		logs := ts.host.Node.ArchivedLogs()
+		return len(logs) == 1 && logs[0].Index > 0
+	})
+	ts.dial().Must("SET the-last-write 1", "+OK\r\n")
+	last := ts.host.Node.Sole().Engine.AppliedIndex()
+	ts.stop(false)
+	location, err := backup.Open(t.Context(), b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	point, err := location.Complete(t.Context(), ts.host.Node.Member.ID.Cluster, time.Time{}, time.Now().Add(time.Hour))
+	if err != nil || point == nil || point.Shards[1].Index < last {
+		t.Errorf("got the restore point %+v and the error %v, want one at or after entry %d", point, err, last)
 	}
 }
 

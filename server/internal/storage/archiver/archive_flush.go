@@ -3,17 +3,22 @@ package archiver
 import (
 	"context"
 	"time"
+
+	"github.com/larder-db/larder/backup"
 )
 
 // FlushArchives uploads the rest of the logs of a stopping node, and warns of those that are incomplete when ctx ends. It
 // covers the shards that the node has led since the given time, because their next leaders may be stopping too, and those
-// for which noOtherLeader is true.
+// for which noOtherLeader is true. A node that still leads the meta group adds a complete restore point, so that a restore accepts
+// the times up to the stop.
 func (s *Service) FlushArchives(ctx context.Context, since time.Time, noOtherLeader func(shard uint32) bool) {
 	if !archivingEnabled(&s.config.Load().Backup) {
 		return
 	}
+	point, archived := s.cutForStop(ctx), map[uint32]uint64{}
 	var rest []*Archive
 	s.node.EachArchive(func(a *Archive) {
+		archived[a.shard] = a.state().last.index
 		if noOtherLeader(a.shard) || a.state().lastLed.After(since.Add(-2*archivePollInterval)) {
 			if final := a.final(); final != nil {
 				rest = append(rest, final)
@@ -41,6 +46,56 @@ func (s *Service) FlushArchives(ctx context.Context, since time.Time, noOtherLea
 			s.log.Warn("stopping before the log is archived: a restore lacks the last writes until a leader of the shard uploads them",
 				"shard", a.shard, "last_entry", a.log.Settled(), "error", err)
 		}
+		archived[a.shard] = max(archived[a.shard], a.state().last.index)
+	}
+	s.storeLastRestorePoint(ctx, point, archived)
+}
+
+// lastCutTimeout limits the time that a stop spends on a restore point before it uploads the logs.
+const lastCutTimeout = 500 * time.Millisecond
+
+// cutForStop returns a restore point for the present, or nil if this node cannot create one.
+func (s *Service) cutForStop(ctx context.Context) *backup.RestorePoint {
+	if !s.node.LeadsMeta() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, lastCutTimeout)
+	defer cancel()
+	source := s.node.Source()
+	cut, err := source.Cut(ctx)
+	if err != nil {
+		return nil // the history then ends at the previous restore point, as after a crash
+	}
+	return restorePointOf(cut)
+}
+
+// storeLastRestorePoint stores a restore point, unless it is nil, or the logs are not archived up to it.
+func (s *Service) storeLastRestorePoint(ctx context.Context, point *backup.RestorePoint, archived map[uint32]uint64) {
+	if point == nil {
+		return
+	}
+	for shard, at := range point.Shards {
+		if archived[shard] < at.Index {
+			return
+		}
+	}
+	done := make(chan struct{})
+	s.archives.uploads.Go(func() { // I/O on an unreachable file system cannot be cancelled
+		defer close(done)
+		location, err := s.Location(ctx)
+		if err == nil {
+			err = s.addMetadata(ctx, location, point)
+		}
+		if err == nil {
+			err = location.PutComplete(ctx, s.node.ClusterID(), *point)
+		}
+		if err != nil {
+			s.log.Warn("cannot store a last restore point, so a restore accepts only earlier times", "error", err)
+		}
+	})
+	select {
+	case <-done:
+	case <-ctx.Done():
 	}
 }
 

@@ -150,7 +150,8 @@ type migrationRun struct {
 	inFlight        *importBatch       // or nil
 	stepReplies     []control.LogReply // to the steps at the end of the last batch
 
-	frozen bool // clients are blocked, and failing the attempt would unblock them
+	frozen       bool // clients are blocked, and failing the attempt would unblock them
+	hasRecounted bool // see verification.compareCounts
 }
 
 // run drives the migration from its current state to its end.
@@ -326,14 +327,18 @@ func (r *migrationRun) catchUp(ctx context.Context, x *keyspace.SlotExport) erro
 const maxFreezeTime = 2 * time.Second
 
 // freezeAndCommit freezes the slots, sends the remaining changes and sets the migration's state to owned, all within
-// maxFreezeTime. On failure it thaws the slots, unless the state may have been committed.
+// maxFreezeTime, unless a slot must be recounted. On failure it thaws the slots, unless the state may have been committed.
 func (r *migrationRun) freezeAndCommit(ctx context.Context, x *keyspace.SlotExport) error {
 	short, cancel := context.WithTimeout(ctx, maxFreezeTime)
 	defer cancel()
 	r.frozen = true
 	err := r.sourceStep(short, command.SlotsFreeze)
 	if err == nil {
-		err = r.sendRestAndSeal(short, x)
+		err = r.sendRestAndSeal(short, ctx, x)
+	}
+	if r.hasRecounted {
+		short, cancel = context.WithTimeout(ctx, maxFreezeTime)
+		defer cancel()
 	}
 	if err == nil {
 		err = r.applyOp(short, metadata.OwnMigration{Migration: r.m.ID, Attempt: r.m.Attempt})
@@ -344,8 +349,9 @@ func (r *migrationRun) freezeAndCommit(ctx context.Context, x *keyspace.SlotExpo
 	return errors.Join(err, r.sourceStep(ctx, command.SlotsThaw))
 }
 
-// sendRestAndSeal sends the remaining changes of the frozen slots, verifies the copy, and seals the import.
-func (r *migrationRun) sendRestAndSeal(ctx context.Context, x *keyspace.SlotExport) error {
+// sendRestAndSeal sends the remaining changes of the frozen slots, verifies the copy, and seals the import. A recount obeys only
+// attemptCtx: it is needed in every attempt, and its time depends on the slot.
+func (r *migrationRun) sendRestAndSeal(ctx, attemptCtx context.Context, x *keyspace.SlotExport) error {
 	for {
 		parts, err := x.Changes(maxChangesPerRead, r.migrator.opts.Part)
 		if err != nil {
@@ -361,7 +367,7 @@ func (r *migrationRun) sendRestAndSeal(ctx context.Context, x *keyspace.SlotExpo
 			}
 			err = r.sendParts(ctx, parts)
 		default:
-			if err = r.sendLastParts(ctx, x, parts); err == nil {
+			if err = r.sendLastParts(ctx, attemptCtx, x, parts); err == nil {
 				return nil
 			}
 			if errors.Is(err, keyspace.ErrUnremoved) {
@@ -376,7 +382,7 @@ func (r *migrationRun) sendRestAndSeal(ctx context.Context, x *keyspace.SlotExpo
 
 // sendLastParts sends the last changes, verifies the copy, and seals the import. All of that takes one entry, because clients are
 // waiting. But once the migration is committed, any later attempt would own a sealed import, so the seal then follows the verification.
-func (r *migrationRun) sendLastParts(ctx context.Context, x *keyspace.SlotExport, parts [][]byte) error {
+func (r *migrationRun) sendLastParts(ctx, attemptCtx context.Context, x *keyspace.SlotExport, parts [][]byte) error {
 	v, err := r.beginVerification(x)
 	if err != nil {
 		return err
@@ -388,7 +394,7 @@ func (r *migrationRun) sendLastParts(ctx context.Context, x *keyspace.SlotExport
 	if err := r.sendParts(ctx, parts, steps...); err != nil {
 		return err
 	}
-	if err := v.check(ctx, r.stepReplies); err != nil || !isCommitted {
+	if err := v.check(attemptCtx, r.stepReplies); err != nil || !isCommitted {
 		return err
 	}
 	return r.runStep(ctx, r.target, command.SlotsSeal)
@@ -405,7 +411,7 @@ func (r *migrationRun) handOver(ctx context.Context) error {
 			return err
 		}
 		defer x.Close()
-		if err = r.sendRestAndSeal(ctx, x); err == nil {
+		if err = r.sendRestAndSeal(ctx, ctx, x); err == nil {
 			err = r.runStep(ctx, r.target, command.SlotsOwn)
 		}
 	}

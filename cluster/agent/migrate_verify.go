@@ -119,6 +119,7 @@ func (v *verification) compareCounts(ctx context.Context, counts []int64) error 
 		if got == counted {
 			continue
 		}
+		v.run.hasRecounted = true
 		want, err := v.export.Recount(got.Slot, ctx.Err)
 		if err != nil {
 			return fmt.Errorf("count the records of slot %d: %w", got.Slot, err)

@@ -41,8 +41,6 @@ func (m *migrationFixture) runEdited(edit func(args [][]byte) [][]byte) error {
 	}).Run(m.t.Context(), m.d.Migrations[0].ID)
 }
 
-func unedited(args [][]byte) [][]byte { return args }
-
 // editRecords returns an edit that replaces each part with the text. A part has one record, unless that is short.
 func editRecords(text string, replace func(part []byte) []byte) func([][]byte) [][]byte {
 	return func(args [][]byte) [][]byte {
@@ -177,8 +175,23 @@ func TestMigrationRecountsASlotWithAWrongCounter(t *testing.T) {
 		t.Fatalf("the slot has the counters %+v, want a wrong number of nodes", got)
 	}
 
-	if err := m.runEdited(unedited); err != nil {
+	err = NewMigrator(MigratorOptions{
+		Metadata: m, Source: source, ExportIn: source.e.SlotExportIn, Seed: source.e.Keys().Seed,
+		Target: func(uint32) control.ShardLog { return lateCounts{m.shards[1]} },
+	}).Run(t.Context(), m.d.Migrations[0].ID)
+	if err != nil {
 		t.Fatal(err)
 	}
 	m.check()
+}
+
+// lateCounts is a shard that returns its counts only when the freeze is over, which leaves a recount no time.
+type lateCounts struct{ *fixtureShard }
+
+func (l lateCounts) Propose(ctx context.Context, commands [][][]byte) ([]control.LogReply, error) {
+	replies, err := l.fixtureShard.Propose(ctx, commands)
+	if slices.ContainsFunc(commands, func(args [][]byte) bool { return string(args[1]) == command.SlotsCount }) {
+		<-ctx.Done()
+	}
+	return replies, err
 }

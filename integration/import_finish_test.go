@@ -16,7 +16,7 @@ import (
 // accept no more.
 func TestImportFinish(t *testing.T) {
 	t.Parallel()
-	old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0", "--notify-keyspace-events", "Ex", "--maxmemory-policy", "allkeys-lfu")
+	old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0", "--notify-keyspace-events", "Ex", "--maxmemory-policy", "allkeys-lfu", "--maxmemory", "1gb")
 	from := connect(t, old)
 	larder := startLarder(t)
 	to := connect(t, larder)
@@ -185,7 +185,7 @@ func wantRefusedFinish(t *testing.T, to *nodes.Server, remedy string, flags ...s
 
 func TestImportFinishChangesNothingElse(t *testing.T) {
 	t.Parallel()
-	old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0", "--maxmemory-policy", "allkeys-lru")
+	old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0", "--maxmemory-policy", "allkeys-lru", "--maxmemory", "1gb")
 	from, other, larder := connect(t, old), connectIn(t, old, 1), startLarder(t, "--maxmemory-policy", "noeviction")
 	other.want(t, ":1\r\n", "INCR", "orders")
 	p := startLiveImport(t, old, larder, "--db", "0:2")

@@ -53,7 +53,7 @@ type clusterCmd struct {
 	ResetClock     clusterResetClockCmd     `cmd:"" name:"reset-clock" help:"Set the clocks of the shards to the right time, and keep the remaining TTLs."`
 	Finalize       clusterFinalizeCmd       `cmd:"" help:"Finalize an upgrade. Afterwards, nodes cannot return to the previous release."`
 	Scrub          clusterScrubCmd          `cmd:"" help:"Verify the files of all nodes, and compare the replicas."`
-	Promote        clusterPromoteCmd        `cmd:"" help:"Promote a standby cluster so that it accepts writes."`
+	Promote        clusterPromoteCmd        `cmd:"" help:"Promote a standby cluster so that it accepts writes, and make its source refuse them."`
 	RecoverShard   clusterRecoverShardCmd   `cmd:"" help:"Recover shards that have permanently lost their quorum, while the others keep serving. Loses writes."`
 	Recover        clusterRecoverCmd        `cmd:"" help:"Create a new cluster from stopped survivors after the permanent loss of the meta group's quorum. Loses writes."`
 }

@@ -27,6 +27,9 @@ type clusterPromoteCmd struct {
 const promoteProgressInterval = 3 * time.Second
 
 func (c *clusterPromoteCmd) Run() error {
+	if !c.KeepSource {
+		fmt.Fprintln(os.Stderr, "after the promotion, the source will refuse writes within a minute; a drill needs --keep-source")
+	}
 	stop := c.printProgress(os.Stderr)
 	p, err := c.promote()
 	stop()

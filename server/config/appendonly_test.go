@@ -59,7 +59,7 @@ func TestRewritePreservesTheEffectiveAppendFsync(t *testing.T) {
 func TestProtectionsWithoutEffectAreRefused(t *testing.T) {
 	for line, remedy := range map[string]string{
 		"stream-idmp-duration 100":                    "",
-		"stream-idmp-duration 10":                     "",
+		"stream-idmp-duration 10":                     "XCFGSET",
 		"stream-idmp-duration 101":                    "XCFGSET",
 		"stream-idmp-maxsize 5000":                    "XCFGSET",
 		"bf-error-rate 0.010000":                      "",

@@ -305,12 +305,13 @@ func checkErrorRate(s string) error {
 	return nil
 }
 
-// deduplicationLimit is the kind of stream-idmp-duration and stream-idmp-maxsize.
+// deduplicationLimit is the kind of stream-idmp-duration and stream-idmp-maxsize. Ignoring a lower value would drop messages that
+// reuse an ID after it.
 type deduplicationLimit struct{ kind[int64] }
 
 func (k deduplicationLimit) parse(old int64, in input) (int64, error) {
 	limit, err := k.kind.parse(old, in)
-	if err == nil && limit > fixedDeduplicationLimit {
+	if err == nil && limit != fixedDeduplicationLimit {
 		return old, errors.New("Larder's default is fixed at 100: remove the directive, and set the limit of each stream with XCFGSET")
 	}
 	return limit, err

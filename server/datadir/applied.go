@@ -44,6 +44,9 @@ const (
 	UnknownDigest = "unknown"
 )
 
+// HasPassword reports whether the cluster's default user had a password.
+func (f AppliedFiles) HasPassword() bool { return bytes.Contains(f.DefaultUser, []byte(" #")) }
+
 // DeclaresUsers reports whether the configuration had other users than the default one. A single node that starts without them deletes them.
 func (f AppliedFiles) DeclaresUsers() bool {
 	return f.Users[UsersItem] != "" && f.Users[UsersItem] != UnknownDigest

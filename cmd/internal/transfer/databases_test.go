@@ -405,7 +405,7 @@ func TestSettingsAreConfinedOnASharedTarget(t *testing.T) {
 	t.Parallel()
 	s := lardertest.Start(t)
 	from, do := startRedis(t)
-	do("ACL SETUSER app on nopass ~* +@all (~x +get)", "CONFIG SET maxmemory-policy allkeys-lru", "CONFIG SET requirepass secret")
+	do("ACL SETUSER app on nopass ~* +@all (~x +get)", "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru", "CONFIG SET requirepass secret")
 	scope := SettingsScope{Users: true, Databases: keyspace.DatabasesOf(2), Map: mustMap(t, "0:2")}
 	source := viaSocket(from)
 	source.Password = "secret"

@@ -223,6 +223,14 @@ func (s *Settings) syncSettings(old, here *conn, only keyspace.DatabaseSet) erro
 		if err != nil {
 			return fmt.Errorf("CONFIG GET %s: %w", name, err)
 		}
+		if name == "maxmemory-policy" && there != defaultPolicy && there != "" && there != own {
+			if limit, err := configGet(old, "maxmemory"); err != nil {
+				return fmt.Errorf("the source: %w", err)
+			} else if limit == "0" {
+				s.warn("%s is %q on the source, but was not copied: with maxmemory 0, the source evicts nothing", name, there)
+				continue
+			}
+		}
 		keepsPolicy := false
 		if name == "maxmemory-policy" && own == defaultPolicy && there != own {
 			if keepsPolicy, err = statesDefaultPolicy(here); err != nil {

@@ -96,6 +96,8 @@ func TestCopySettingsCopiesDirectives(t *testing.T) {
 			switch {
 			case command == "CONFIG GET maxmemory-policy":
 				return list("maxmemory-policy", policy)
+			case command == "CONFIG GET maxmemory" && policy == "volatile-lru":
+				return list("maxmemory", "0")
 			case command == "CONFIG GET "+eventFlags:
 				return list(eventFlags, events)
 			case strings.HasPrefix(command, "CONFIG GET"):
@@ -113,6 +115,7 @@ func TestCopySettingsCopiesDirectives(t *testing.T) {
 	}{
 		{server("allkeys-lru", "xE"), server("noeviction", ""), []string{"maxmemory-policy allkeys-lru", eventFlags + " xE"}, 0},
 		{server("allkeys-lru", "xE"), server("volatile-ttl", "gE"), []string{eventFlags + " gEx"}, 1},
+		{server("volatile-lru", ""), server("noeviction", ""), nil, 1}, // without a limit
 		{server("noeviction", "xE"), server("noeviction", "gxE"), nil, 0},
 		{server("noeviction", "?"), server("noeviction", ""), nil, 1},
 	} {

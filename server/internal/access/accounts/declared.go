@@ -116,7 +116,7 @@ func (m *Manager) differingUsers(stored *metadata.Users, d *declaration) []strin
 	}
 	for _, u := range d.all() {
 		current := m.Accounts.Find(u.Name)
-		differing[u.Name] = current == nil || current.String() != u.String()
+		differing[u.Name] = current == nil || current.String() != u.KeepingStartOf(current).String()
 	}
 	maps.DeleteFunc(differing, func(name string, differs bool) bool { return !differs || isFollowed(stored, name) })
 	return slices.Sorted(maps.Keys(differing))
@@ -128,7 +128,8 @@ func (m *Manager) warnOfIgnored(d *declaration) {
 	if len(d.all()) > 0 {
 		names = m.differingUsers(m.Accounts.installed(), d)
 	}
-	if d.defaultUser == nil && d.passwords.current != "" && !m.Accounts.Default().MayLogIn([]byte(d.passwords.current)) {
+	u, password := m.Accounts.Default(), d.passwords.current
+	if d.defaultUser == nil && password != "" && (u.AnyPassword() || !u.MayLogIn([]byte(password))) {
 		names = append(names, acl.DefaultName)
 	}
 	if len(names) > 0 {

@@ -258,6 +258,10 @@ func (m *Member) found(v *config.Values) error {
 // discard deletes a cluster without data. The node gets a new ID too, because its machine may be a clone.
 func (m *Member) discard(v *config.Values) error {
 	m.log.Info("discarding this node's own cluster, which has no data or an unfinished import", "cluster", m.ID.Cluster)
+	if applied, err := datadir.OpenApplied(v.Dir); err == nil && applied.Load().HasPassword() {
+		m.log.Warn("this node's password and users are discarded with its own cluster: " +
+			"those of the cluster that it joins apply, which may have no password; set one there with CONFIG SET requirepass")
+	}
 	if err := m.saveProvisional(v, true); err != nil { // so that the next start completes the deletion
 		return err
 	}

@@ -39,7 +39,7 @@
 //
 // Tuning choices:
 //
-//   - Blocks are compressed with Snappy. It shrinks tables at little CPU cost; Zstd saves more space, but slows down reads and
+//   - Blocks are compressed with MinLZ. It shrinks tables at little CPU cost; Zstd saves more space, but slows down reads and
 //     checkpoints.
 //   - Blocks have 4 KiB. Larger blocks speed up checkpoints slightly, but make a cache miss several times as expensive.
 //   - Lookups in Pebble use SeekPrefixGE, with the filters of the last level. Each lookup opens its own iterator, because a

@@ -204,7 +204,7 @@ func TestPatchRepairsAnyFileWithLittleTransfer(t *testing.T) {
 func flipValues(t *testing.T, fs vfs.FS, shape patchShape, keys ...int) {
 	t.Helper()
 	for _, i := range keys {
-		if err := damage.Text(fs, damage.Files(fs, "shard", "*.sst", "*.val"), string(shape.value(i, 1))); err != nil {
+		if err := damage.Text(fs, damage.Files(fs, "shard", "*.sst", "*.val"), string(shape.value(i, 1)[8:32])); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -40,8 +40,12 @@ func maxCompactions() int { return min(max(cpus.Count()/2, 1), maxConcurrentComp
 // maxConcurrentCompactions bounds the files that the compactions of one store have open for writing.
 const maxConcurrentCompactions = 4
 
-// compression is the compression profile of all blocks.
-var compression = sstable.SnappyCompression
+// compression is the compression profile of all blocks. A block is decompressed so quickly that a small saving is worth it.
+var compression = func() *sstable.CompressionProfile {
+	profile := *sstable.MinLZCompression
+	profile.MinReductionPercent = 3
+	return &profile
+}()
 
 // pebbleOptions returns Pebble's options, tuned for a database that is written only by ingestion.
 func pebbleOptions(s *Store, cache *sharedCache) *pebble.Options {

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -106,4 +107,29 @@ func TestCompactErasesDeletedValuesOnReplicas(t *testing.T) {
 	c := nodes[0].dial()
 	c.Do("DEL", "a", "c")
 	testErasure(t, c, nodes...)
+}
+
+// A finalized node shares a dictionary among values that resemble each other only across keys. COMPACT replaces it.
+func TestSimilarValuesShareADictionary(t *testing.T) {
+	t.Parallel()
+	const keys, phrasesPerValue = 400, 100
+	ts := start(t, "enable-debug-command yes")
+	c := ts.dial()
+	phrases := make([]string, 500)
+	for i := range phrases {
+		phrases[i] = rand.Text() + rand.Text()
+	}
+	value := func(i int) string { return strings.Join(phrases[i:i+phrasesPerValue], "") }
+	for i := range keys {
+		c.Do("SET", strconv.Itoa(i), value(i))
+	}
+	c.Must("COMPACT", "+Background compaction started\r\n")
+	servertest.Eventually(t, "the compaction ends", func() bool { return infoOf(c, "larder_compact_in_progress") == 0 })
+	if got, raw := ts.host.Node.Sole().Engine.Store().Metrics().ValueBytes, int64(keys*len(value(0))); got > raw/4 {
+		t.Errorf("the value files have %d bytes for %d, want at most a quarter", got, raw)
+	}
+	c.Must("DEBUG RELOAD", "+OK\r\n")
+	for i := range keys {
+		c.Must("GET "+strconv.Itoa(i), servertest.Bulk(value(i)))
+	}
 }

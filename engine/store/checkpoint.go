@@ -81,6 +81,7 @@ func (s *Store) NewCheckpoint() (*Checkpoint, error) {
 	c := &Checkpoint{change: s.newChange(s.ingestDir), deletions: s.prepareCheckpoint()}
 	c.changes.tracked, c.tables.limitOf = c.values.base >= s.minUnlockedPass(), s.space.tableLimit
 	c.values.yield, c.tables.filterBits = s.options.Steps.Checkpoint, checkpointFilterBits
+	c.values.sharing.expected = s.dictionaries.lastCheckpoint.Load()
 	s.locations.beginChange()
 	if err := s.fs.MkdirAll(s.ingestDir, 0o755); err != nil {
 		c.end()
@@ -294,6 +295,7 @@ func (c *Checkpoint) commit(m Meta) error {
 		return err
 	}
 	s.space.noteCheckpoint(c.deletions, c.changedBytes, c.tables.bytes+valueBytes)
+	s.dictionaries.lastCheckpoint.Store(c.values.sharing.given)
 	s.chargeCollector(valueBytes)
 	s.collector.noteCommit(&c.changes)
 	s.noteChanges(max(c.changed-c.newKeys, 0), len(c.changes.dropped) > 0)

@@ -20,7 +20,7 @@ type scannedRecord struct {
 	file           *valueFile
 	offset         uint64
 	stored, record []byte // in recordBatch.buffer
-	isDecoded      bool   // record is only the value, which the scanner has decompressed along with the key
+	codec          byte   // with a private dictionary, record is only the value, which the scanner has decompressed along with the key
 
 	live    bool
 	pointer pointer // if live; its head is in the next field
@@ -38,15 +38,15 @@ func (b *recordBatch) add(sc *valueScanner) (full bool) {
 	if b.buffer == nil {
 		b.buffer = make([]byte, 0, maxRecordBatchBytes)
 	}
-	record, isDecoded := sc.start, usesDictionary(sc.header.codec)
-	if isDecoded {
+	record := sc.start
+	if usesPrivateDictionary(sc.header.codec) {
 		record = sc.payload
 	}
 	start := len(b.buffer)
 	b.buffer = append(append(b.buffer, sc.key()...), record...)
 	split := start + len(sc.key())
 	b.records = append(b.records, scannedRecord{
-		file: sc.file, offset: sc.offset, stored: b.buffer[start:split], record: b.buffer[split:], isDecoded: isDecoded,
+		file: sc.file, offset: sc.offset, stored: b.buffer[start:split], record: b.buffer[split:], codec: sc.header.codec,
 	})
 	return len(b.records) == maxBatchRecords || len(b.buffer) > maxRecordBatchBytes-2*maxBufferedRecord
 }
@@ -118,25 +118,23 @@ func (p *pass) copyBatch(readers []reader) error {
 	return nil
 }
 
-// copyBuffered writes a live record to the pass's files, and returns its new pointer. The record is compressed again if it depends on
-// the old file's dictionary, or if the new file's dictionary has a use for it.
+// copyBuffered writes a live record to the pass's files, and returns its new pointer.
 func (p *pass) copyBuffered(x *scannedRecord) (raw []byte, err error) {
-	w := &p.values
-	if err := w.prepareFile(); err != nil {
-		return nil, err
-	}
-	accepted := w.dictionary.accepts(uint64(len(x.stored)) + x.pointer.valueSize)
+	w, at := &p.values, location{x.pointer, x.file}
+	uses, unchanged, err := w.prepareCopy(x.stored, at, x.codec)
 	var value []byte
-	switch at := (location{x.pointer, x.file}); {
-	case x.isDecoded:
-		value, err = at.applyHead(x.record, &p.buffers)
-	case accepted:
-		value, err = p.store.decodeRecord(at, x.record, x.stored, &p.buffers)
-	default:
+	switch {
+	case err != nil:
+		return nil, err
+	case unchanged:
 		return w.appendRecord(x.stored, x.pointer), w.write(x.record)
+	case usesPrivateDictionary(x.codec):
+		value, err = at.applyHead(x.record, &p.buffers)
+	default:
+		value, err = p.store.decodeRecord(at, x.record, x.stored, &p.buffers)
 	}
 	if err != nil {
 		return nil, asVictimDamage(err, x.file)
 	}
-	return w.encodeRecord(x.stored, value, x.pointer.effectiveStamp(), accepted)
+	return w.encodeRecord(x.stored, value, x.pointer.effectiveStamp(), uses)
 }

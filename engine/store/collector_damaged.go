@@ -74,7 +74,7 @@ func (p *pass) copyFromDamaged(f *valueFile) error {
 		if err = cmp.Or(err, p.checkInterrupted(), w.prepareFile()); err != nil {
 			return err
 		}
-		raw, err := w.encodeRecord(stored, value, at.effectiveStamp(), w.dictionary.accepts(uint64(len(stored)+len(value))))
+		raw, err := w.encodeRecord(stored, value, at.effectiveStamp(), w.announce(stored, uint64(len(value))))
 		if err != nil {
 			return err
 		}

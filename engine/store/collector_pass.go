@@ -125,6 +125,7 @@ func (p *pass) checkInterrupted() error {
 
 // copyLiveRecords merges the victims in the order of their keys, so that lookups, new pointers and new records are all sequential.
 func (s *Store) copyLiveRecords(p *pass, victims []*valueFile) (err error) {
+	p.values.sharing.expectCopiesOf(victims)
 	if len(victims) == 1 && victims[0].damaged.Load() {
 		return p.copyFromDamaged(victims[0])
 	}
@@ -184,7 +185,8 @@ func (p *pass) consumeRecord(readers []reader, scanner *valueScanner) error {
 	return p.copyIfLive(readers[0], scanner)
 }
 
-// copyIfLive streams the scanner's record. The checksum of a dead record is verified too: a damaged key makes a live one look dead.
+// copyIfLive streams the scanner's record, unless that needs another encoding.
+// The checksum of a dead record is verified too: a damaged key makes a live one look dead.
 func (p *pass) copyIfLive(r reader, scanner *valueScanner) error {
 	stored := scanner.key()
 	old, live, err := r.pointsTo(stored, scanner.file, scanner.offset)
@@ -194,14 +196,38 @@ func (p *pass) copyIfLive(r reader, scanner *valueScanner) error {
 	if !live {
 		return scanner.copyRecord(func([]byte) error { return nil })
 	}
-	if err := p.values.prepareFile(); err != nil {
-		return err
+	at := location{old, scanner.file}
+	uses, unchanged, err := p.values.prepareCopy(stored, at, scanner.header.codec)
+	var raw []byte
+	switch {
+	case err != nil:
+	case unchanged:
+		raw = p.values.appendRecord(stored, old)
+		err = scanner.copyRecord(p.values.write)
+	default:
+		raw, err = p.encodeStreamed(scanner, at, uses)
 	}
-	raw := p.values.appendRecord(stored, old)
-	if err := scanner.copyRecord(p.values.write); err != nil {
+	if err != nil {
 		return err
 	}
 	return p.noteMove(stored, old, raw)
+}
+
+// encodeStreamed reads the scanner's whole record, and encodes its value again. That has about maxCompressedValue bytes at most.
+func (p *pass) encodeStreamed(scanner *valueScanner, at location, uses valueUses) (raw []byte, err error) {
+	b := &p.buffers
+	b.record = resize(b.record, scanner.header.recordSize())[:0]
+	if err := scanner.copyRecord(func(part []byte) error {
+		b.record = append(b.record, part...)
+		return nil
+	}); err != nil {
+		return nil, err
+	}
+	value, err := p.store.decodeRecord(at, b.record, scanner.key(), b)
+	if err != nil {
+		return nil, asVictimDamage(err, at.valueFile)
+	}
+	return p.values.encodeRecord(scanner.key(), value, at.effectiveStamp(), uses)
 }
 
 // noteMove records that a key's record has been copied. raw is the new pointer.

@@ -23,7 +23,7 @@ func (s *Store) newChange(dir string) change {
 	return change{
 		store:  s,
 		tables: tables{fs: s.fs, dir: dir, size: uint64(s.options.TableSize), newWriter: s.newTableWriter, filterBits: filterBits},
-		values: valueWriter{store: s, yield: s.options.Steps.Install, base: s.values.current.Load().bytes},
+		values: valueWriter{store: s, yield: s.options.Steps.Install, base: s.values.current.Load().bytes, sharing: s.newWriterSharing()},
 	}
 }
 
@@ -38,13 +38,17 @@ func (c *change) finishValues() error {
 
 // finishTables writes the meta record and makes the tables durable. The record lists the change's value files, and those in kept.
 func (c *change) finishTables(m Meta, kept []*valueFile) error {
-	prefix := []byte{metaVersionFinalized}
-	if c.store.hasStamps.Load() {
-		prefix = varint.Append([]byte{metaVersionStamps}, c.store.values.lastNumber.Load())
-	} else if c.store.hasReplacedHeads.Load() {
-		prefix = []byte{metaVersionReplacedHeads}
+	files := joinFiles(kept, c.values.files)
+	prefix := appendDictionaryIDs(nil, files)
+	switch s := c.store; {
+	case s.hasStamps.Load():
+		prefix = varint.Append(append(prefix, metaVersionStamps), s.values.lastNumber.Load())
+	case s.hasReplacedHeads.Load():
+		prefix = append(prefix, metaVersionReplacedHeads)
+	default:
+		prefix = append(prefix, metaVersionFinalized)
 	}
-	if err := c.tables.set(metaKey, appendMeta(prefix, m, joinFiles(kept, c.values.files)...)); err != nil {
+	if err := c.tables.set(metaKey, appendMeta(prefix, m, files...)); err != nil {
 		return err
 	}
 	return c.tables.finish()

@@ -20,7 +20,7 @@ import (
 //   - Of a table, everything after the data blocks, and the blocks with the meta record. The filter is included if
 //     the table has the meta record or comes from a checkpoint: such a table spans far more keys than it holds, and its
 //     filter tells a salvage which of them are unaffected by its loss (sieve.go). A small table is copied whole.
-//   - Of a value file, the dictionary.
+//   - Of a value file, the dictionary, whether it is private or shared.
 //
 // A copy has the following layout. Integers are uvarints, except for the checksum.
 //

@@ -27,7 +27,7 @@ func (s *Store) Erase(ctx context.Context, viewTimeout time.Duration) error {
 		return errors.Join(err, s.Reclaim(ctx))
 	}
 	// A pass over value files leaves tables that point to the new files, so the tables come second.
-	if err := s.rewriteFilesWithGarbage(ctx); err != nil {
+	if err := s.rewriteFilesWithGarbage(ctx, viewTimeout); err != nil {
 		return err
 	}
 	if err := s.Reclaim(ctx); err != nil {
@@ -91,8 +91,9 @@ func (s *Store) awaitRemovals(ctx context.Context, timeout time.Duration) error 
 	})
 }
 
-// filesWithGarbage returns the value files that have more records than keys point to.
-func (s *Store) filesWithGarbage(ctx context.Context) (files []*valueFile, err error) {
+// filesWithGarbage returns the value files that have more records than keys point to. It adds live values to
+// the sample, unless that is nil.
+func (s *Store) filesWithGarbage(ctx context.Context, sample *valueSample) (files []*valueFile, err error) {
 	defer s.recovered("read", &err)
 	r, err := s.newSweepReader(nil, All(), sweepOptions{})
 	if err != nil {
@@ -100,12 +101,18 @@ func (s *Store) filesWithGarbage(ctx context.Context) (files []*valueFile, err e
 	}
 	defer r.close(&err)
 	live := map[uint64]uint64{}
+	var buffers readBuffers
 	for n, more := 0, r.it.First(); more; n, more = n+1, r.it.Next() {
 		head, err := r.head()
 		if err != nil {
 			return nil, err
 		}
 		live[head.File]++
+		if head.File != 0 && sample.wants(uint64(head.Size)) {
+			if value, err := r.value(&buffers); err == nil { // a pass reports the error, if the file must be rewritten
+				sample.add(r.it.Key(), value)
+			}
+		}
 		if n%(8*lookupsPerYield) == 0 {
 			if s.options.Steps.Collection(0, false); ctx.Err() != nil {
 				return nil, context.Cause(ctx)
@@ -120,8 +127,10 @@ func (s *Store) filesWithGarbage(ctx context.Context) (files []*valueFile, err e
 	return files, nil
 }
 
-// rewriteFilesWithGarbage collects every value file that has a dead record.
-func (s *Store) rewriteFilesWithGarbage(ctx context.Context) error {
+// rewriteFilesWithGarbage collects every value file that has a dead record, or a shared dictionary that may have a part of one.
+// It trains a new dictionary on the live values first.
+func (s *Store) rewriteFilesWithGarbage(ctx context.Context, timeout time.Duration) error {
+	epoch := s.dictionaries.beginEpoch()
 	// A pass in progress may have copied records that have been deleted since.
 	s.InterruptCollection()
 	select {
@@ -130,14 +139,16 @@ func (s *Store) rewriteFilesWithGarbage(ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	files, err := s.filesWithGarbage(ctx)
+	var sample *valueSample
+	if s.mayShareDictionaries() {
+		sample = s.newValueSample()
+	}
+	files, err := s.filesWithGarbage(ctx, sample)
 	if err != nil {
 		return err
 	}
-	for len(files) > 0 && err == nil {
-		files, err = s.collectFirstOf(ctx, files)
-	}
-	return err
+	s.renewDictionary(sample, epoch)
+	return s.rewriteWithStaleFiles(ctx, append(files, s.recompressibleFiles()...), epoch, timeout)
 }
 
 // collectFirstOf runs one pass over the first of the files, and returns those that remain. It takes as many as the collector would,

@@ -13,21 +13,23 @@ type Metrics struct {
 
 	// TransientBytes is the part of DiskBytes that is freed without further work: the output of running compactions, and obsolete files.
 	TransientBytes int64
-	// GarbageBytes estimates the part of DiskBytes that Reclaim would free. It lags behind checkpoints.
+	// GarbageBytes estimates the part of DiskBytes that Reclaim would free. It lags behind checkpoints. In the tables it
+	// counts only deleted records: finding the overwritten ones takes Usage.
 	GarbageBytes int64
 	// OldestView identifies the oldest open view, which keeps deleted records on disk. It is 0 if no view is open.
 	OldestView uint64
 	// Level0Bytes is the size of the tables in level 0, which one compaction may rewrite together.
 	Level0Bytes int64
 
-	ValueFiles        int
-	ValueBytes        int64 // of the value files that keys point to, garbage included
-	ValueGarbageBytes int64 // estimated part of ValueBytes that garbage collection can free; it is updated shortly after each checkpoint
-	ObsoleteBytes     int64 // part of DiskBytes in value files that are removed as soon as no view or read needs them
-	LiveBytes         int64 // the current tables and value files without GarbageBytes
-	PendingBytes      int64 // of value files that are not committed yet; not part of DiskBytes
-	Collections       int64 // passes of garbage collection since Open
-	Collecting        bool  // the collector is estimating or collecting garbage
+	ValueFiles          int
+	ValueBytes          int64 // of the value files that keys point to, garbage included
+	ValueGarbageBytes   int64 // estimated part of ValueBytes that garbage collection can free; it is updated shortly after each checkpoint
+	RecompressibleBytes int64 // live part of ValueBytes that Recompress would rewrite
+	ObsoleteBytes       int64 // part of DiskBytes in value files that are removed as soon as no view or read needs them
+	LiveBytes           int64 // the current tables and value files without GarbageBytes
+	PendingBytes        int64 // of value files that are not committed yet; not part of DiskBytes
+	Collections         int64 // passes of garbage collection since Open
+	Collecting          bool  // the collector is estimating or collecting garbage
 
 	// Totals since Open. BytesWritten over CheckpointedBytes is the store's write amplification.
 	BytesWritten      int64 // to all files
@@ -70,6 +72,9 @@ func (s *Store) addValueMetrics(m *Metrics) {
 	m.ValueFiles, m.ValueBytes = len(set.files), set.bytes
 	m.ValueGarbageBytes, _ = set.garbage()
 	m.GarbageBytes += m.ValueGarbageBytes
+	for _, f := range s.recompressibleFiles() {
+		m.RecompressibleBytes += f.liveBytes()
+	}
 	m.ObsoleteBytes = max(onDisk-set.bytes, 0)
 	m.LiveBytes = max(m.LiveBytes+m.ValueBytes-m.GarbageBytes, 0)
 	m.PendingBytes = s.values.pendingBytes.Load()

@@ -55,6 +55,9 @@ type Options struct {
 	MinValueSize int
 	// ValueFileSize is the length at which a large store starts its next value file, in bytes. Small stores use as little as 1/32 of it.
 	ValueFileSize int64
+	// ShareDictionaries reports whether value files may get shared dictionaries, which releases up to 0.14.0 cannot read. It is
+	// called when a change of the store begins, and must not call the store. By default, only a store that has some writes more.
+	ShareDictionaries func() bool
 	// CopyAll keeps all tables and value files twice, and makes Open verify them. It is for small stores that others depend on.
 	CopyAll bool
 	// MaxSublevels is how many sublevels of level 0 make the store Busy.
@@ -86,6 +89,8 @@ type settings struct {
 	CopyAll       bool
 	MaxSublevels  int
 	Steps         Steps
+
+	ShareDictionaries func() bool
 }
 
 func newSettings(o Options) settings {
@@ -103,6 +108,8 @@ func newSettings(o Options) settings {
 		CopyAll:       o.CopyAll,
 		MaxSublevels:  o.MaxSublevels,
 		Steps:         o.steps(),
+
+		ShareDictionaries: o.ShareDictionaries,
 	}
 }
 
@@ -116,6 +123,9 @@ func (o *Options) EnsureDefaults() {
 	}
 	if o.Fatal == nil {
 		o.Fatal = func(error) {}
+	}
+	if o.ShareDictionaries == nil {
+		o.ShareDictionaries = func() bool { return false }
 	}
 	if o.Yield == nil {
 		o.Yield = runtime.Gosched

@@ -17,7 +17,7 @@ import (
 )
 
 // A damaged data file is restored from the data that the store still has: from an open descriptor or the page cache, from
-// the file's copy (copies.go), or from a dictionary in memory. Data files are immutable, so the file is overwritten in
+// the file's copy (copies.go), or from a dictionary in memory or in another file. Data files are immutable, so the file is overwritten in
 // place. A crash then does no harm, open descriptors see the result, and no extra space is needed.
 
 // dataFile is a table or a value file.
@@ -26,8 +26,8 @@ type dataFile struct {
 	size   int64                      // 0 if it is unknown
 	verify func(*uncached.File) error // returns the first damage
 	parts  vitalParts
-	inUse  func() bool // reports whether the store still has the file
-	loaded *fileCopy   // parts that are in memory; may be nil
+	inUse  func() bool      // reports whether the store still has the file
+	loaded func() *fileCopy // returns the parts that are in memory or in other files, or nil; may be nil
 }
 
 // table describes the table with the given file number.
@@ -45,17 +45,28 @@ func (s *Store) table(number uint64) dataFile {
 
 // valueFile describes a value file.
 func (s *Store) valueFile(v *valueFile) dataFile {
-	d := dataFile{
+	return dataFile{
 		path: v.path, size: v.size(), parts: s.fs.valueFileParts(v),
 		verify: func(f *uncached.File) error { return verifyValueFile(v, f) },
 		inUse:  func() bool { return v.sets.Load() > 0 },
+		loaded: func() *fileCopy { return s.loadedDictionary(v) },
 	}
-	if loaded := v.dictionary.Load(); loaded != nil {
-		if b := marshalDictionary(v.number, loaded.table, loaded.content); uint64(len(b)) == v.dictionarySize {
-			d.loaded = &fileCopy{size: d.size, extents: []extent{{d.size - int64(len(b)), b}}}
+}
+
+// loadedDictionary returns the dictionary of a value file as a copy, if it is in memory or another file shares it.
+func (s *Store) loadedDictionary(v *valueFile) *fileCopy {
+	var b []byte
+	if private := v.dictionary.Load(); private != nil {
+		b = marshalDictionary(v.number, private.table, private.content)
+	} else if v.hasSharedDictionary() {
+		if shared, err := s.loadSharedDictionary(v); err == nil {
+			b = shared.marshal(v.number)
 		}
 	}
-	return d
+	if b == nil || uint64(len(b)) != v.dictionarySize {
+		return nil
+	}
+	return &fileCopy{size: v.size(), extents: []extent{{int64(v.dictionaryOffset()), b}}}
 }
 
 // verifyOnDisk verifies a data file through a new descriptor, and past the page cache.
@@ -134,8 +145,11 @@ func (s *Store) restoreFromCache(d dataFile, pace uncached.Pace) (written bool, 
 // afterwards, which fail their checksums.
 func (s *Store) restoreFromCopy(d dataFile, pace uncached.Pace) (written bool, err error) {
 	c := s.fs.readCopy(d.path, pace)
-	if c == nil || d.size != 0 && c.size != d.size {
-		c = d.loaded
+	if c != nil && d.size != 0 && c.size != d.size {
+		c = nil
+	}
+	if c == nil && d.loaded != nil {
+		c = d.loaded()
 	}
 	if c == nil {
 		return false, nil

@@ -149,9 +149,9 @@ func verifyDictionary(f *valueFile, file io.ReaderAt) error {
 	if f.dictionarySize == 0 {
 		return nil
 	}
-	b, offset := make([]byte, f.dictionarySize), f.dataSize+f.footerSize
+	b, offset := make([]byte, f.dictionarySize), f.dictionaryOffset()
 	_, err := file.ReadAt(b, int64(offset))
-	if err == nil {
+	if _, isShared := sharedFrame(b, f.number); err == nil && !isShared {
 		_, err = decodeDictionary(b, f.number)
 	}
 	if err != nil {

@@ -40,6 +40,7 @@ type Store struct {
 	floor                    *atomicfs.Marker
 	compactions              compactions
 	values                   valueFiles
+	dictionaries             sharedDictionaries
 	locations                locationCache
 	collector                collector
 	space                    spaceState
@@ -145,6 +146,7 @@ func Open(o Options) (_ *Store, err error) {
 	if err := s.fs.listCopies(!s.openedDamaged); err != nil {
 		return nil, fmt.Errorf("store: open: %w", err)
 	}
+	s.resumeSharing(files)
 	s.collector.surveyCredit.Store(int64(len(files)))
 	if !o.HoldCompactions {
 		s.AllowCompactions()
@@ -221,6 +223,7 @@ func (s *Store) readMeta(r kv.Reader, files *[]*valueFile) (m Meta, ok bool, err
 	defer closer.Close()
 	if m, err = decodeMeta(b); err == nil && files != nil {
 		*files, err = decodeValueFiles(b)
+		_, b = splitDictionaryIDs(b)
 		s.hasReplacedHeads.Store(b[0] == metaVersionReplacedHeads)
 		s.hasStamps.Store(b[0] == metaVersionStamps)
 		_, lastNumber := splitVersionPrefix(b)

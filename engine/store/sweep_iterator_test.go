@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -181,7 +182,7 @@ func TestLongIterationsLeaveTheBlockCache(t *testing.T) {
 		t.Errorf("a long iteration looks up %d blocks in the cache, want at most half of %d", got, throughPebble)
 	}
 
-	if got := cacheLookups(func() { err = s.rewriteFilesWithGarbage(context.Background()) }); err != nil || got > throughPebble/2 {
+	if got := cacheLookups(func() { err = s.rewriteFilesWithGarbage(t.Context(), time.Minute) }); err != nil || got > throughPebble/2 {
 		t.Errorf("garbage collection looks up %d blocks in the cache, want at most half of %d; error: %v", got, throughPebble, err)
 	}
 	if s.collector.passes.Load() == 0 {

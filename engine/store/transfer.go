@@ -29,7 +29,8 @@ import (
 // Data files are immutable, and a store never reuses a number while it is open. So the receiver keeps the files of an
 // interrupted transfer, and the next one, of a later checkpoint, sends only those that are new.
 
-// TransferMagic begins a transfer. It also names the formats of the files, so it changes with them.
+// TransferMagic begins a transfer. It also names the formats of the files, so it changes with any that is written before an
+// upgrade is finalized.
 const TransferMagic = "FILES/1\n"
 
 const (

@@ -12,7 +12,7 @@ type uncachedReads struct {
 
 // uncachedValueFile is a value file for one uncachedReads.
 type uncachedValueFile struct {
-	private valueFile      // holds the dictionary, which the shared valueFile would keep in memory
+	private valueFile      // holds the private dictionary, which the shared valueFile would keep in memory
 	file    *uncached.File // nil while it is closed
 }
 
@@ -73,11 +73,16 @@ func (u *uncachedReads) openValueFile(shared *valueFile) (f *uncachedValueFile, 
 		}
 		u.openFiles = append(u.openFiles, f)
 	}
+	if shared.hasSharedDictionary() {
+		d, err := u.store.loadSharedDictionary(shared)
+		f.private.shared.Store(d)
+		return f, err
+	}
 	if shared.dictionarySize == 0 || f.private.dictionary.Load() != nil {
 		return f, nil
 	}
 	encoded := make([]byte, shared.dictionarySize)
-	if _, err := f.file.ReadAt(encoded, int64(shared.dataSize+shared.footerSize)); err != nil {
+	if _, err := f.file.ReadAt(encoded, int64(shared.dictionaryOffset())); err != nil {
 		return nil, err
 	}
 	d, err := decodeDictionary(encoded, shared.number)

@@ -11,7 +11,8 @@ import (
 	"github.com/larder-db/larder/internal/varint"
 )
 
-// Small values have little redundancy of their own, but often resemble each other. A value file may therefore have a dictionary: the
+// Small values have little redundancy of their own, but often resemble each other. A value file without a shared dictionary
+// (shared_dictionary.go) may therefore have a private one, which is smaller and quicker: the
 // keys and values of some of its first records, and a Huffman table. Later records are compressed against it one by one, so a read
 // still fetches a single record. The dictionary follows the footer:
 //
@@ -20,7 +21,7 @@ import (
 // The payload of such a record is the part of the stored key that has its slot and hash, followed by the compressed entry. An entry is
 // the rest of the stored key, and the value.
 //
-// A dictionary has data of its own file only. Rewriting a file therefore leaves no trace of its dead records.
+// A private dictionary has data of its own file only. Rewriting a file therefore leaves no trace of its dead records.
 
 const (
 	maxDictionarySize = 8 << 10
@@ -50,6 +51,18 @@ const (
 
 func appendEntry(b, stored, value []byte) []byte {
 	return append(append(append(b, stored[:randomStart]...), stored[randomEnd:]...), value...)
+}
+
+// completeEntry turns an entry that follows randomSize unused bytes in b into the stored key and the value, in place.
+func completeEntry(b, random []byte) []byte {
+	copy(b, b[randomSize:randomEnd])
+	copy(b[randomStart:], random)
+	return b
+}
+
+// privateDictionarySize returns the size of the content of new private dictionaries.
+func (s *Store) privateDictionarySize() int {
+	return int(min(max(s.options.ValueFileSize/256, s2.MinDictSize), maxDictionarySize))
 }
 
 // savesEnough reports whether a compressed size is at least an eighth below the original one.
@@ -259,12 +272,10 @@ func (d *dictionary) decode(codec byte, payload []byte, b *readBuffers) (keyAndV
 	if _, err := d.dict.Decode(b.value[randomSize:], payload); err != nil {
 		return nil, err
 	}
-	copy(b.value, b.value[randomSize:randomEnd])
-	copy(b.value[randomStart:], random)
-	return b.value, nil
+	return completeEntry(b.value, random), nil
 }
 
-// loadDictionary returns the dictionary of a value file. The first call reads it, and it stays in memory until the file is removed.
+// loadDictionary returns the private dictionary of a value file. The first call reads it, and it stays in memory until the file is removed.
 func (s *Store) loadDictionary(f *valueFile) (*dictionary, error) {
 	if d := f.dictionary.Load(); d != nil {
 		return d, nil
@@ -277,7 +288,7 @@ func (s *Store) loadDictionary(f *valueFile) (*dictionary, error) {
 }
 
 func (s *Store) readDictionary(f *valueFile) (*dictionary, error) {
-	offset, b := f.dataSize+f.footerSize, make([]byte, f.dictionarySize)
+	offset, b := f.dictionaryOffset(), make([]byte, f.dictionarySize)
 	if err := s.readAt(f, b, offset); err != nil {
 		return nil, err
 	}
@@ -289,4 +300,6 @@ func (s *Store) readDictionary(f *valueFile) (*dictionary, error) {
 }
 
 // DictionaryBytes returns the size of the value files' dictionaries that are on the Go heap.
-func (s *Store) DictionaryBytes() int64 { return s.values.dictionaries.Load() * dictionaryMemory }
+func (s *Store) DictionaryBytes() int64 {
+	return s.values.dictionaries.Load()*dictionaryMemory + s.dictionaries.bytes()
+}

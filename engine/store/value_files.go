@@ -20,14 +20,16 @@ type valueFile struct {
 	dataSize       uint64 // bytes of all records
 	footerSize     uint64
 	dictionarySize uint64 // 0 if the file has no dictionary
+	dictionaryID   uint64 // of its shared dictionary, or notShared or nothingToShare
 	records        uint64
 	superseded     uint64 // bytes of records that were already dead when an unlocked pass committed the file
 	path           string
 
-	sets       atomic.Int32               // file sets that contain the file; it is removed when the last one is released
-	garbage    atomic.Uint64              // estimated bytes of records that no key points to
-	damaged    atomic.Bool                // garbage collection cannot read the file, and skips it
-	dictionary atomic.Pointer[dictionary] // nil until a read needs it
+	sets       atomic.Int32                     // file sets that contain the file; it is removed when the last one is released
+	garbage    atomic.Uint64                    // estimated bytes of records that no key points to
+	damaged    atomic.Bool                      // garbage collection cannot read the file, and skips it
+	dictionary atomic.Pointer[dictionary]       // the private one; nil until a read needs it
+	shared     atomic.Pointer[sharedDictionary] // likewise
 
 	// Guarded by the lock of the handle cache.
 	handles [accessKinds]*handle // nil if the file is not open
@@ -35,6 +37,11 @@ type valueFile struct {
 }
 
 func (f *valueFile) size() int64 { return int64(f.dataSize + f.footerSize + f.dictionarySize) }
+
+// liveBytes estimates the bytes of the records that keys point to.
+func (f *valueFile) liveBytes() int64 { return max(int64(f.dataSize)-int64(f.garbage.Load()), 0) }
+
+func (f *valueFile) dictionaryOffset() uint64 { return f.dataSize + f.footerSize }
 
 // corrupt returns the error that reports damage in the file.
 func (f *valueFile) corrupt(offset uint64, cause error) error {
@@ -181,6 +188,8 @@ func (s *Store) openValueFiles(files []*valueFile) (orphans []string, err error)
 	s.publish(files)
 	for _, f := range files {
 		f.path = fs.PathJoin(dir, valueFileName(f.number))
+	}
+	for _, f := range files {
 		info, err := fs.Stat(f.path)
 		switch {
 		case isNotExist(err):
@@ -237,6 +246,9 @@ func (s *Store) removeObsolete() (err error) {
 		if f.dictionary.Swap(nil) != nil {
 			v.dictionaries.Add(-1)
 		}
+	}
+	if len(files) > 0 {
+		s.unloadDictionaries(files)
 	}
 	return err
 }

@@ -13,14 +13,14 @@ import (
 )
 
 // A value file is immutable. It holds records in the order of their stored keys, then a footer, and sometimes a dictionary
-// (value_dictionary.go). Integers are uvarints, except for
+// (value_dictionary.go or shared_dictionary.go). Integers are uvarints, except for
 // checksums, which are CRC-32C in 4 little-endian bytes.
 //
 //	record   checksum of the rest, codec(1), key length, payload length, stored key, payload
 //	footer   for each sample: weight, record offset, key length, stored key; then the checksum, seeded with the file's number
 //
-// With the dictionary's codecs, the stored key is part of the payload. Other records do not depend on their file, so garbage collection
-// can copy them unchanged. In the tables, a pointer replaces the value:
+// With some codecs, the stored key is part of the payload. A record depends on its file only through the dictionary, so garbage
+// collection can copy most records unchanged. In the tables, a pointer replaces the value:
 //
 //	pointer  0xff, file number, record offset, record length, value length, the head of the value
 //
@@ -36,11 +36,20 @@ const pointerTag = 0xff
 const (
 	codecNone              = 0
 	codecSnappy            = 1
-	codecDictionary        = 2 // S2 with the file's dictionary
+	codecDictionary        = 2 // S2 with the file's private dictionary
 	codecDictionaryHuffman = 3 // the same, followed by the file's Huffman code
+	codecSharedEntry       = 4 // zstd with the file's shared dictionary
+	codecSharedValue       = 5 // the same, without the key
 )
 
 func usesDictionary(codec byte) bool { return codec >= codecDictionary }
+
+func usesPrivateDictionary(codec byte) bool {
+	return codec == codecDictionary || codec == codecDictionaryHuffman
+}
+
+// hasKeyInPayload reports whether a codec compresses an entry (value_dictionary.go) instead of a value.
+func hasKeyInPayload(codec byte) bool { return usesDictionary(codec) && codec != codecSharedValue }
 
 const (
 	checksumSize        = 4
@@ -145,7 +154,7 @@ type recordHeader struct {
 
 // payloadOffset returns the size of the record up to its payload.
 func (h recordHeader) payloadOffset() uint64 {
-	if usesDictionary(h.codec) {
+	if hasKeyInPayload(h.codec) {
 		return h.size
 	}
 	return h.size + h.keySize
@@ -157,7 +166,7 @@ func (h recordHeader) recordSize() uint64 { return h.payloadOffset() + h.payload
 func appendRecordStart(b []byte, codec byte, stored, payload []byte) []byte {
 	start := len(b)
 	b = varint.Append(append(b, 0, 0, 0, 0, codec), uint64(len(stored)), uint64(len(payload)))
-	if !usesDictionary(codec) {
+	if !hasKeyInPayload(codec) {
 		b = append(b, stored...)
 	}
 	checksum := crc32.Update(crc32.Checksum(b[start+checksumSize:], castagnoli), castagnoli, payload)
@@ -174,10 +183,10 @@ func decodeRecordHeader(b []byte, maxSize uint64) (h recordHeader, err error) {
 	rest, ok := readUvarints(b[checksumSize+1:], &h.keySize, &h.payloadSize)
 	h.size = uint64(len(b) - len(rest))
 	maxPartSize := maxSize
-	if usesDictionary(h.codec) {
+	if hasKeyInPayload(h.codec) {
 		maxPartSize = maxDictionaryEntry
 	}
-	if !ok || h.codec > codecDictionaryHuffman || h.keySize > maxPartSize || h.payloadSize > maxPartSize || h.recordSize() > maxSize {
+	if !ok || h.codec > codecSharedValue || h.keySize > maxPartSize || h.payloadSize > maxPartSize || h.recordSize() > maxSize {
 		return recordHeader{}, errRecord
 	}
 	return h, nil

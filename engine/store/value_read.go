@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -23,7 +22,7 @@ type readBuffers struct {
 	stored  []byte // the key of a lookup
 	record  []byte
 	value   []byte            // decompressed
-	symbols []byte            // the output of a Huffman decoder
+	symbols []byte            // the output of a Huffman decoder, or a zstd frame
 	head    [MaxHeadSize]byte // of the pointer whose read is being completed
 }
 
@@ -32,7 +31,7 @@ var readBufferPool = sync.Pool{New: func() any { return new(readBuffers) }}
 func newReadBuffers() *readBuffers { return readBufferPool.Get().(*readBuffers) }
 
 func (b *readBuffers) oversized() bool {
-	return max(cap(b.stored), cap(b.record), cap(b.value)) > maxPooledBuffer
+	return max(cap(b.stored), cap(b.record), cap(b.value), cap(b.symbols)) > maxPooledBuffer
 }
 
 func (b *readBuffers) recycle() {
@@ -166,8 +165,8 @@ func (s *Store) readAt(f *valueFile, p []byte, offset uint64) error {
 	return fmt.Errorf("store: read %s: %w", f.path, err)
 }
 
-// openRecord verifies the record at an offset of f, and returns its stored key and its payload. If the record uses the dictionary, the
-// payload has been decoded into b, and codec is codecNone.
+// openRecord verifies the record at an offset of f, and returns its stored key and its payload. If the key is part of the
+// payload, that has been decoded into b, and codec is codecNone.
 func (s *Store) openRecord(f *valueFile, offset uint64, record []byte, b *readBuffers) (stored, payload []byte, codec byte, err error) {
 	if len(record) < checksumSize || binary.LittleEndian.Uint32(record) != crc32.Checksum(record[checksumSize:], castagnoli) {
 		return nil, nil, 0, f.corrupt(offset, errChecksum)
@@ -176,18 +175,42 @@ func (s *Store) openRecord(f *valueFile, offset uint64, record []byte, b *readBu
 	if err != nil || h.recordSize() != uint64(len(record)) {
 		return nil, nil, 0, f.corrupt(offset, errRecord)
 	}
-	if !usesDictionary(h.codec) {
+	if !hasKeyInPayload(h.codec) {
 		return record[h.size:h.payloadOffset()], record[h.payloadOffset():], h.codec, nil
 	}
-	d, err := s.loadDictionary(f)
+	entry, err := s.decodeWithDictionary(f, offset, h.codec, record[h.size:], b)
 	if err != nil {
 		return nil, nil, 0, err
 	}
-	entry, err := d.decode(h.codec, record[h.size:], b)
-	if err != nil || uint64(len(entry)) < h.keySize {
-		return nil, nil, 0, f.corrupt(offset, cmp.Or(err, errRecord))
+	if uint64(len(entry)) < h.keySize {
+		return nil, nil, 0, f.corrupt(offset, errRecord)
 	}
 	return entry[:h.keySize], entry[h.keySize:], codecNone, nil
+}
+
+// decodeWithDictionary decodes the payload of the record at an offset of f into b.value.
+func (s *Store) decodeWithDictionary(f *valueFile, offset uint64, codec byte, payload []byte, b *readBuffers) (data []byte, err error) {
+	var private *dictionary
+	var shared *sharedDictionary
+	if usesPrivateDictionary(codec) {
+		private, err = s.loadDictionary(f)
+	} else {
+		shared, err = s.loadSharedDictionary(f)
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case codec == codecSharedEntry:
+		data, err = shared.decodeEntry(payload, b)
+	case codec == codecSharedValue:
+		data, err = shared.decodeValue(payload, b)
+	default:
+		data, err = private.decode(codec, payload, b)
+	}
+	if err != nil {
+		return nil, f.corrupt(offset, err)
+	}
+	return data, nil
 }
 
 // decodeRecord verifies the record of a stored key, and returns its value, which aliases record or b.
@@ -224,6 +247,9 @@ func (s *Store) decodePayload(at location, record, stored []byte, b *readBuffers
 	}
 	if !bytes.Equal(key, stored) {
 		return nil, at.valueFile.corrupt(at.offset, errOtherKey)
+	}
+	if codec == codecSharedValue {
+		return s.decodeWithDictionary(at.valueFile, at.offset, codec, value, b)
 	}
 	if codec == codecSnappy {
 		if size, err := s2.DecodedLen(value); err != nil || size > maxCompressedValue {

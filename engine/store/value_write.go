@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/klauspost/compress/s2"
 )
 
 const (
@@ -15,13 +14,8 @@ const (
 	// only leaf of their collection, for which a value file would add a third read to those of the root and of the pointer.
 	inlineNodeFactor = 4
 
-	// maxCompressedValue is the size of the largest value that is compressed. Compression needs a second copy in memory.
-	maxCompressedValue = 4 << 20
-
-	// After maxCompressionFailures consecutive values that did not shrink, only one small value in compressionProbeInterval
-	// is tried, until one does.
-	maxCompressionFailures   = 256
-	compressionProbeInterval = 8
+	// encodingStep is the number of bytes that are compressed with a shared dictionary between two yields.
+	encodingStep = 8 << 10
 )
 
 // valueWriter writes records, in the order of their keys, to as many value files as they need. It owns the files until they are
@@ -34,16 +28,17 @@ type valueWriter struct {
 	mayWriteBehind bool
 	behind         *writeBehind // owns the files from the second on, if mayWriteBehind is set
 
-	files      []*valueFile
-	file       vfs.File // the last of files, while it is open
-	sampler    sampler
-	dictionary dictionaryEncoder
-	written    int64
-	buffer     []byte // not written to file yet
+	files   []*valueFile
+	file    vfs.File // the last of files, while it is open
+	sampler sampler
+	encoder valueEncoder
+	sharing writerSharing
+	written int64
+	buffer  []byte // not written to file yet
 
-	incompressible int // values since the last one that shrank
+	unyielded int // see encodingStep
 
-	start, compressed, pointer []byte
+	start, pointer []byte
 }
 
 // separates reports whether a value goes to a value file. The key is stored a second time there, so a long key needs a longer
@@ -64,21 +59,45 @@ func (w *valueWriter) add(stored, value []byte, stamp uint64) ([]byte, error) {
 	if err := w.prepareFile(); err != nil {
 		return nil, err
 	}
-	return w.encodeRecord(stored, value, stamp, w.dictionary.accepts(uint64(len(stored)+len(value))))
+	return w.encodeRecord(stored, value, stamp, w.announce(stored, uint64(len(value))))
 }
 
-// encodeRecord writes a record to the open file, and returns its pointer. accepted is the result of dictionaryEncoder.accepts.
-func (w *valueWriter) encodeRecord(stored, value []byte, stamp uint64, accepted bool) ([]byte, error) {
-	var codec byte
-	var payload []byte
-	encoded := false
-	if accepted {
-		codec, payload, encoded = w.dictionary.encode(stored, value)
+// valueUses lists the further uses that a writer has for a record's value.
+type valueUses struct {
+	private bool // the private dictionary accepts it
+	sample  bool
+}
+
+// announce is called once before each record, after prepareFile.
+func (w *valueWriter) announce(stored []byte, valueSize uint64) valueUses {
+	size := uint64(len(stored)) + valueSize
+	w.sharing.given += int64(size)
+	w.sharing.givenToFile += int64(size)
+	return valueUses{private: w.encoder.accepts(size), sample: w.sharing.sample.wants(size)}
+}
+
+// prepareCopy is prepareFile and announce for a record of another file. It reports whether the caller copies the record
+// unchanged. Otherwise it passes the value to encodeRecord.
+func (w *valueWriter) prepareCopy(stored []byte, at location, codec byte) (uses valueUses, unchanged bool, err error) {
+	if err := w.prepareFile(); err != nil {
+		return uses, false, err
 	}
-	if !encoded {
-		if codec, payload = w.compress(value); accepted {
-			w.dictionary.train(stored, value, len(payload))
-		}
+	uses = w.announce(stored, at.valueSize)
+	return uses, uses == valueUses{} && w.encoder.adopts(at.valueFile, codec, at.valueSize), nil
+}
+
+// encodeRecord writes a record to the open file, and returns its pointer. uses is the result of announce.
+func (w *valueWriter) encodeRecord(stored, value []byte, stamp uint64, uses valueUses) ([]byte, error) {
+	if uses.sample {
+		w.sharing.sample.add(stored, value)
+	}
+	codec, payload := w.encoder.encode(stored, value, uses.private)
+	if w.encoder.shared != nil {
+		w.unyielded += len(value)
+	}
+	if w.unyielded >= encodingStep {
+		w.unyielded = 0
+		w.yield(0)
 	}
 	w.start = appendRecordStart(w.start[:0], codec, stored, payload)
 	p := pointer{recordSize: uint64(len(w.start) + len(payload)), valueSize: uint64(len(value)), head: headOf(value), stamp: stamp}
@@ -89,30 +108,27 @@ func (w *valueWriter) encodeRecord(stored, value []byte, stamp uint64, accepted 
 	return raw, err
 }
 
-// compress compresses a value on its own, if that saves an eighth of it.
-func (w *valueWriter) compress(value []byte) (codec byte, payload []byte) {
-	w.incompressible++
-	skip := len(value) <= maxDictionaryEntry && w.incompressible > maxCompressionFailures && w.incompressible%compressionProbeInterval != 0
-	if skip || len(value) > maxCompressedValue {
-		return codecNone, value
-	}
-	w.compressed = s2.EncodeSnappy(w.compressed[:cap(w.compressed)], value)
-	if !savesEnough(len(w.compressed), len(value)) {
-		return codecNone, value
-	}
-	w.incompressible = 0
-	return codecSnappy, w.compressed
-}
-
-// prepareFile opens the file for the next record, unless the open one has room.
+// prepareFile opens the file for the next record, unless the open one has room and the right dictionary.
 func (w *valueWriter) prepareFile() error {
-	if w.file != nil && int64(w.last().dataSize) < w.store.valueFileSize(w.base+w.written) {
+	if w.sampleIsComplete() {
+		w.endSample()
+	}
+	if w.file != nil && !w.isFull() && !w.wantsOtherDictionary() {
 		return nil
 	}
 	if err := w.endFile(); err != nil {
 		return err
 	}
 	return w.create()
+}
+
+// isFull reports whether the open file has reached its size, and has repaid its shared dictionary if it has one.
+func (w *valueWriter) isFull() bool {
+	s := w.store
+	if w.encoder.shared != nil && w.sharing.givenToFile < s.minSharedBytes() {
+		return false
+	}
+	return int64(w.last().dataSize) >= s.valueFileSize(w.base+w.written)
 }
 
 // appendRecord assigns the next offset of the open file to the record that p describes, and returns the encoded pointer. The caller then
@@ -147,11 +163,10 @@ func (w *valueWriter) create() error {
 		w.behind.begin(w.file, func(err error) error { return s.valueFileClosed(f, err) })
 	}
 	w.sampler = newSampler(f.number)
-	w.dictionary.reset(int(min(max(s.options.ValueFileSize/256, s2.MinDictSize), maxDictionarySize)))
 	if w.buffer == nil {
 		w.buffer = make([]byte, 0, valueBufferSize)
 	}
-	return nil
+	return w.beginEncoding()
 }
 
 func (w *valueWriter) write(p []byte) error {
@@ -194,6 +209,7 @@ func (w *valueWriter) finish() error {
 	if err := w.endFile(); err != nil {
 		return err
 	}
+	w.endSample()
 	return w.behind.wait(0)
 }
 
@@ -204,8 +220,9 @@ func (w *valueWriter) endFile() error {
 	}
 	f := w.last()
 	footer := appendFooter(nil, f.number, w.sampler.result())
-	dictionary := w.dictionary.marshal(f.number)
-	f.footerSize, f.dictionarySize = uint64(len(footer)), uint64(len(dictionary))
+	dictionary, id := w.encoder.finishFile(f.number)
+	f.footerSize, f.dictionarySize, f.dictionaryID = uint64(len(footer)), uint64(len(dictionary)), id
+	w.endEncoding()
 	if err := w.write(append(footer, dictionary...)); err != nil {
 		return err
 	}
@@ -233,7 +250,8 @@ func (s *Store) valueFileClosed(f *valueFile, err error) error {
 func (w *valueWriter) disown() []*valueFile {
 	files := w.files
 	w.store.values.pendingBytes.Add(-w.written)
-	w.files, w.written = nil, 0
+	w.store.dictionaries.release(w.sharing.acquired)
+	w.files, w.written, w.sharing.acquired = nil, 0, nil
 	return files
 }
 

@@ -83,6 +83,7 @@ var features = []feature{
 	{name: "grace", percent: 50, keys: &graceKeys},
 	{name: "locks", percent: 50, keys: &lockKeys},
 	{name: "rate-limits", percent: 50, keys: &rateLimitKeys},
+	{name: "similar-values", percent: 50, keys: &similarKeys},
 
 	// Copies of the cluster.
 	{name: "archive", percent: 55},

@@ -75,7 +75,7 @@ func runSeed(t *testing.T, r *Run, filter string) {
 func TestFixedSeeds(t *testing.T) {
 	requireSimulatedLocks(t)
 	for seed, features := range []string{
-		"histories lease-reads db-limit feeds queues search scripts cold-scripts expiry field-ttls grace power isolate damage-values forwarding reset-links shared-connections",
+		"histories lease-reads db-limit feeds queues search scripts cold-scripts expiry field-ttls grace power isolate similar-values damage-values forwarding reset-links shared-connections",
 		"shards db-directive search collections locks rate-limits restore migrate db-config-outage",
 		"move-database spread-database database-ledger forwarding redelivery tracking feeds db-limit restore kill",
 		"long-commands histories replica-reads tracking forwarding field-ttls kill",

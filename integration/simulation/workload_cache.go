@@ -50,13 +50,19 @@ type cachedKey struct {
 	verifiedVersion int
 }
 
-// value returns the value of a version, which starts with the version and does not compress.
+// value returns the value of a version, which starts with the version and does not compress on its own.
 func (k *cachedKey) value(version int) string {
 	var seed [32]byte
 	prefix := strconv.Itoa(version) + ":"
 	copy(seed[:], prefix+k.name)
 	tail := make([]byte, max(k.kind.valueBytes-len(prefix), 0))
 	_, _ = rand.NewChaCha8(seed).Read(tail) // it never fails
+	if k.kind.similar {
+		const phrases, phraseBytes = 12, 100
+		for phrase := range slices.Chunk(tail, phraseBytes) {
+			_, _ = rand.NewChaCha8([32]byte{phrase[0] % phrases}).Read(phrase)
+		}
+	}
 	return prefix + string(tail)
 }
 

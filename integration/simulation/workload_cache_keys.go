@@ -19,6 +19,7 @@ type keyKind struct {
 	expires      bool // its TTL ends during a run
 	neverEvicted bool
 	valueless    bool // only its existence is checked
+	similar      bool // its values consist of the same few phrases
 
 	// write returns the command that stores a value, and read one that returns it or nil.
 	write func(key, value string) []string
@@ -61,6 +62,9 @@ var (
 
 // bulkKeys fill a node up to its limit.
 var bulkKeys = keyKind{prefix: "bulk:", perBlock: 24, valueBytes: 32 << 10, hasTTL: true, write: sessionKeys.write, read: get}
+
+// similarKeys make the stores train dictionaries that their value files share.
+var similarKeys = keyKind{prefix: "similar:", perBlock: 14, valueBytes: 500, similar: true, write: set, read: get}
 
 var expiringKeys = keyKind{prefix: "expiring:", perBlock: 3, valueBytes: 100, hasTTL: true, expires: true, read: get,
 	write: func(key, value string) []string { return []string{"SET", key, value, "PX", shortTTL} }}

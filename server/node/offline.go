@@ -87,10 +87,14 @@ func (o *Offline) WithEngine(group uint32, front int64, random func() uint64, wo
 
 // withEngineIn is Offline.WithEngine for the store in a subdirectory. damaged is store.Options.Damaged.
 func (n *Node) withEngineIn(dirName string, front int64, random func() uint64, damaged func(error), work func(*engine.Engine) error) error {
-	e, err := engine.Open(engine.Options{
+	o := engine.Options{
 		Random: random, Budget: front, Reserve: n.addressSpace(ShardOptions{isMeta: true}), Logger: n.log, Origin: n.origin(),
 		Store: store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, dirName), Damaged: damaged, Cache: memory.StoreCache(n.memory), Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, CopyAll: dirName == datadir.MetaName},
-	})
+	}
+	if dirName != datadir.MetaName {
+		o.Store.ShareDictionaries = n.sharesDictionaries
+	}
+	e, err := engine.Open(o)
 	if err != nil {
 		return err
 	}

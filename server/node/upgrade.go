@@ -12,6 +12,17 @@ func (n *Node) ClusterLevel() int {
 	return n.Member.ClusterLevel()
 }
 
+// sharedDictionariesLevel is the feature level from which value files may have shared dictionaries. It changes no result.
+const sharedDictionariesLevel = 15
+
+// sharesDictionaries implements store.Options.ShareDictionaries.
+func (n *Node) sharesDictionaries() bool {
+	if n.data.offline {
+		return datadir.LoadUpgradeState(n.config.Load().Dir).Level >= sharedDictionariesLevel
+	}
+	return n.ClusterLevel() >= sharedDictionariesLevel
+}
+
 // origin returns engine.Options.Origin.
 func (n *Node) origin() string {
 	if n.data.offline || n.Member == nil || n.Member.Member == nil {

@@ -86,6 +86,7 @@ func (sh *Shard) updateThrottle(pressure governor.Pressure) {
 	old, now, spent := b.limit.Load(), process.Uptime(), time.Duration(b.spent.Load())
 	rate := b.controller.Update(pressure.Level, now-b.updatedAt, spent-b.spentThen, b.delayed.Swap(false))
 	b.updatedAt, b.spentThen = now, spent
+	sh.Engine.Store().SetThrottled(rate != 0)
 	if rate == 0 {
 		if b.limit.Swap(nil) != nil {
 			sh.resumeThrottled()

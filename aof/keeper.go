@@ -235,7 +235,7 @@ func (l *Log) retireLocked() {
 		l.mu.retireErr = errors.Join(errs...)
 		return
 	}
-	keep := max(0, max(maxSpares, int(l.wantSpares.Load()))-len(l.mu.spares))
+	keep := max(0, max(maxSpares, int(l.wantSpares.Load()))-l.countSparesLocked())
 	if l.mu.lean || dead[0].seq <= l.mu.erasedThrough {
 		keep = 0
 	}
@@ -257,6 +257,17 @@ func (l *Log) retireLocked() {
 			"dir", l.opts.Dir, "error", l.mu.retireErr)
 	}
 	l.mu.prepareErr = nil // there may be space now
+}
+
+// countSparesLocked returns the number of spare files that count against their limit. Those from before the segment size has
+// grown count only in part, or they would displace larger files and have to be filled with zeros.
+func (l *Log) countSparesLocked() int {
+	var bytes int64
+	for _, sp := range l.mu.spares {
+		bytes += sp.size
+	}
+	size := l.segmentSize.Load()
+	return min(int((bytes+size-1)/size), len(l.mu.spares))
 }
 
 // recycleOrRemove waits for the segment's readers, then turns its file into a spare if keep is set and the file is

@@ -1,6 +1,8 @@
 package keyspace
 
-import "github.com/larder-db/larder/engine/front"
+import (
+	"github.com/larder-db/larder/engine/front"
+)
 
 // StoredData describes the data as of the last checkpoint.
 type StoredData struct {

@@ -150,6 +150,7 @@ type Keyspace struct {
 	evictedBytes       atomic.Int64
 	storedKeys         atomic.Int64
 	stored             atomic.Pointer[StoredData]
+	tableGarbage       atomic.Pointer[tableGarbage] // see StoreMetrics
 	watched            watchedSizes
 	slotAverages       slotAverages
 	unconfirmed        PopIndex

@@ -305,7 +305,7 @@ var logTable = []Directive{
 		setting: bindField(memory{mib, math.MaxInt64}, func(v *Values) *int64 { return &v.CheckpointLogBytes })},
 	{Name: "scrub-interval", Flags: Mutable, Default: "604800", About: "Seconds between background verifications of all files and replicas; 0 disables them.",
 		setting: bindField(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.ScrubInterval })},
-	{Name: "log-segment-size", Default: "64mb", About: "Size of each segment file of the write-ahead log.",
+	{Name: "log-segment-size", Default: "64mb", About: "Largest size of a segment file of the write-ahead log. A node with little data and few writes uses smaller ones.",
 		setting: bindField(memory{mib, 1 << 30}, func(v *Values) *int64 { return &v.LogSegmentSize })},
 	{Name: "stop-writes-on-bgsave-error", Flags: Mutable, Default: "yes", About: "Reject writes while checkpoints are failing.",
 		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.StopWritesOnBgsaveError })},

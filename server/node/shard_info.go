@@ -38,7 +38,7 @@ const (
 func (n *Node) ShardFigures() (list []ShardFigures) {
 	n.Each(func(sh *Shard) {
 		summary := sh.core.Summary.Get()
-		f := ShardFigures{ID: sh.ID, Raft: sh.Group.Stats(), Store: sh.Engine.Store().Metrics(), Keys: summary.KeyCount(), Budget: summary.Stats.Budget}
+		f := ShardFigures{ID: sh.ID, Raft: sh.Group.Stats(), Store: sh.Engine.Keys().StoreMetrics(), Keys: summary.KeyCount(), Budget: summary.Stats.Budget}
 		f.Store.DiskBytes += sh.Search.DiskBytes()
 		f.ColdReads, f.ExclusiveTime = sh.Engine.Keys().ColdReads(), sh.Engine.Keys().ExclusiveTime()
 		f.restart.Commands, _ = sh.Engine.ReplayCost()

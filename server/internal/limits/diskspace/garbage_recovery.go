@@ -73,7 +73,7 @@ func (mgr *Manager) freeSpace(r *spaceRecovery) {
 // compactDeletedKeys compacts the store if its tables hold enough garbage. The estimate of that garbage appears some
 // time after a checkpoint.
 func (sh *Shard) compactDeletedKeys(preempt func() bool) {
-	m := sh.Engine.Store().Metrics()
+	m := sh.Engine.Keys().StoreMetrics()
 	if governor.RecoveryCompactionDue(m.DiskBytes, m.GarbageBytes-m.ValueGarbageBytes) {
 		sh.whileShortOfSpace(preempt, func(ctx context.Context) error { return sh.Engine.Store().ReclaimTo(ctx, governor.RecoveryGarbage) })
 	}

@@ -2,6 +2,7 @@ package diskspace
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/larder-db/larder/internal/backoff"
@@ -17,44 +18,73 @@ const (
 
 // routineBackoff spaces out a shard's routine compactions.
 type routineBackoff struct {
-	until time.Duration // uptime
-	delay time.Duration
+	until          time.Duration // uptime
+	delay          time.Duration
+	overwritesFrom time.Duration // uptime; see governor.OverwriteRest
 }
 
 // reclaimRoutinely shrinks an idle log, and compacts the stores that hold much garbage.
 func (mgr *Manager) reclaimRoutinely(activity *governor.LogActivity) {
 	log := mgr.observeLog()
 	idle := activity.IsIdle(process.Uptime(), log.Written)
+	mgr.idle.Store(idle)
+	if idle {
+		mgr.sizeLog(governor.LogLoad.Idle)
+	}
 	if idle && activity.ShouldShrink(log, mgr.SegmentSize(mgr.Config.Load())) && mgr.truncateLog(true, false) == nil {
 		activity.Shrunk(log)
 	}
-	mgr.Shards.Each(func(sh *Shard) { sh.compactIfDue(idle) })
+	isIdle := func() bool { return activity.IsIdle(process.Uptime(), mgr.observeLog().Written) }
+	mgr.Shards.Each(func(sh *Shard) { sh.compactIfDue(isIdle) })
 }
 
-// compactIfDue compacts the whole store, or takes the checkpoint that must precede that, and then backs off.
-func (sh *Shard) compactIfDue(idle bool) {
-	b, store, began := &sh.routineBackoff, sh.Engine.Store(), process.Uptime()
+// observeGarbage returns the garbage of the store, with or without the overwritten records in its tables.
+func (sh *Shard) observeGarbage(overwritten bool) governor.StoreGarbage {
+	metrics := sh.Engine.Store().Metrics
+	if overwritten {
+		metrics = sh.Engine.Keys().StoreMetrics
+	}
+	m := metrics()
+	return governor.StoreGarbage{Size: m.DiskBytes - m.TransientBytes, Garbage: m.GarbageBytes, Recompressible: m.RecompressibleBytes}
+}
+
+// compactIfDue compacts the whole store, or takes the checkpoint that must precede that, and then backs off. A compaction
+// that only an idle node would run ends when writes resume.
+func (sh *Shard) compactIfDue(isIdle func() bool) {
+	b, began := &sh.routineBackoff, process.Uptime()
 	preempt := func() bool { return !sh.mgr.garbageWork().CompactStores || sh.mgr.Compacting() }
 	if began < b.until || sh.replica.CompactionsHeld() || preempt() {
 		return
 	}
-	m := store.Metrics()
-	size := m.DiskBytes - m.TransientBytes
-	if governor.DeletionsAwaitCheckpoint(size, sh.Engine.Keys().Stored(), sh.KeyCount()) {
+	idle := isIdle()
+	g := sh.observeGarbage(idle || began >= b.overwritesFrom)
+	if governor.DeletionsAwaitCheckpoint(g.Size, sh.Engine.Keys().Stored(), sh.KeyCount()) {
 		_ = sh.replica.Checkpoint() // it logs its errors
 		b.until = process.Uptime() + minReclaimBackoff
 		return
 	}
-	if !governor.CompactionDue(size, m.GarbageBytes, idle) {
+	if !g.CompactionDue(idle) {
 		return
 	}
-	err := runUntil(sh.Ctx, preemptionPoll, preempt, func(ctx context.Context) error { return store.ReclaimTo(ctx, governor.RoutineGarbage) })
-	if err != nil {
+	needsIdle := !g.CompactionDue(false)
+	stop := func() bool { return preempt() || needsIdle && !isIdle() }
+	if err := runUntil(sh.Ctx, preemptionPoll, stop, func(ctx context.Context) error { return sh.compact(ctx, idle) }); err != nil {
 		sh.mgr.Log.Warn("the space of deleted keys could not be freed", "shard", sh.ID, "error", err)
 	}
-	if after := store.Metrics(); size-(after.DiskBytes-after.TransientBytes) >= m.GarbageBytes/4 {
+	if g.Size-sh.observeGarbage(false).Size >= g.Freeable(idle)/4 {
 		b.delay = 0
 	}
+	ended := process.Uptime()
 	b.delay = backoff.Next(b.delay, minReclaimBackoff, maxReclaimBackoff)
-	b.until = process.Uptime() + max(b.delay, work.Compaction.RestAfter(process.Uptime()-began))
+	b.until = ended + max(b.delay, work.Compaction.RestAfter(ended-began))
+	b.overwritesFrom = ended + governor.OverwriteRest(ended-began)
+}
+
+// compact runs a routine compaction. Recompression leaves garbage in the tables, so it comes first.
+func (sh *Shard) compact(ctx context.Context, idle bool) (err error) {
+	store := sh.Engine.Store()
+	if idle {
+		err = store.Recompress(ctx)
+	}
+	return errors.Join(err, store.ReclaimTo(ctx, governor.RoutineGarbage(idle)))
 }

@@ -15,9 +15,19 @@ import (
 // that much forward into a new segment.
 const carriedLogBytes = 512 << 10
 
-// SegmentSize returns log-segment-size, capped for small disks.
+// SegmentSize returns log-segment-size, capped for small disks and for a small load.
 func (mgr *Manager) SegmentSize(v *config.Values) int64 {
-	return mgr.Space(v).LogSegment(v.LogSegmentSize)
+	return mgr.Space(v).LogSegment(v.LogSegmentSize, *mgr.logLoad.Load())
+}
+
+// sizeLog updates the log's load, and adapts the size of its segments and the number of spare ones. update must not take locks.
+func (mgr *Manager) sizeLog(update func(governor.LogLoad) governor.LogLoad) {
+	mgr.sizingLog.Lock()
+	defer mgr.sizingLog.Unlock()
+	mgr.logLoad.Store(new(update(*mgr.logLoad.Load())))
+	v := mgr.Config.Load()
+	mgr.AOF.SetSegmentSize(mgr.SegmentSize(v))
+	mgr.AOF.SetSpares(mgr.logSpares(v))
 }
 
 // CheckpointLogBytes returns checkpoint-log-bytes, capped for small disks.

@@ -76,6 +76,10 @@ type Manager struct {
 	observation governor.Observation
 	decision    atomic.Pointer[governor.Decision]
 
+	sizingLog lock.Leaf // orders the changes of logLoad
+	logLoad   atomic.Pointer[governor.LogLoad]
+	idle      atomic.Bool // the log was idle when FreeGarbage last checked
+
 	excessLog atomic.Int64  // copy of governor.Reclaimer.ExcessLog
 	wake      chan struct{} // wakes FreeGarbage
 
@@ -89,6 +93,7 @@ type Manager struct {
 func New(node Node, o Options) *Manager {
 	mgr := &Manager{Options: o, node: node, Polled: make(chan struct{}, 1), wake: make(chan struct{}, 1), compactNow: make(chan struct{}, 1)}
 	mgr.decision.Store(new(governor.Decision))
+	mgr.logLoad.Store(new(governor.LogLoad))
 	mgr.free.Store(-1)
 	return mgr
 }

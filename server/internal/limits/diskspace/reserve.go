@@ -27,12 +27,13 @@ import (
 // Reserve is a node's set of placeholder files. The zero value has none.
 type Reserve struct {
 	dir              string
-	fileSize         int64                 // bytes per file; 0 if there is no reserve
+	fileSize         atomic.Int64          // bytes per file; 0 if there is no reserve
 	free             func() (int64, error) // returns the free bytes on the disk
 	full             atomic.Bool           // a write found the disk full, and the reserve has not been refilled
 	tableWriteFailed atomic.Bool           // a write to a table or value file found the disk full
-	filesLeft        atomic.Int32          // the files from 0 up to this number exist
-	tableFiles       atomic.Int32          // how many files, counted from the last, tables and value files may use
+	maxFileSize      int64
+	filesLeft        atomic.Int32 // the files from 0 up to this number exist
+	tableFiles       atomic.Int32 // how many files, counted from the last, tables and value files may use
 	compactions      compactionGate
 	headroom         headroom
 	filesMu          lock.Leaf // held while files are deleted or created
@@ -66,10 +67,45 @@ func (r *Reserve) retryTableWrite(do func() error) error {
 }
 
 // Open creates the reserve in a data directory. disk is the size of the file system in bytes, or 0 if unknown.
+// The files keep their size, or are as small as for a node without data, until Resize is called.
 func (r *Reserve) Open(dir string, disk int64, free func() (int64, error)) error {
-	r.dir, r.free, r.fileSize = filepath.Join(dir, datadir.ReserveName), free, governor.ReserveFileSize(disk)
+	r.dir, r.free, r.maxFileSize = filepath.Join(dir, datadir.ReserveName), free, governor.ReserveFileSize(disk)
+	bytes, err := free()
+	needed := governor.Space{Size: disk, Free: bytes, FreeKnown: err == nil}.ReserveFile(0)
+	r.fileSize.Store(min(max(needed, allocatedBytes(r.filePath(0))), r.maxFileSize))
 	r.headroom.bytes.Store(allocatedBytes(r.headroomPath()))
 	return r.Refill()
+}
+
+// Resize replaces the files with others of the given size, one at a time. It does nothing while the reserve is incomplete or
+// in use. After an error all files still exist, with either size.
+func (r *Reserve) Resize(size int64) error {
+	size = min(size, r.maxFileSize)
+	if size == r.FileSize() {
+		return nil
+	}
+	for i := governor.ReserveFiles - 1; i >= 0; i-- { // Open takes the size from the first file
+		if resized, err := r.resizeFile(i, size); !resized {
+			return err
+		}
+	}
+	r.fileSize.Store(size)
+	return nil
+}
+
+func (r *Reserve) resizeFile(i int, size int64) (resized bool, err error) {
+	r.filesMu.Lock()
+	defer r.filesMu.Unlock()
+	if r.full.Load() || r.filesLeft.Load() < governor.ReserveFiles {
+		return false, nil
+	}
+	if size > r.FileSize() && isAllocated(r.filePath(i), size) {
+		return true, nil
+	}
+	if err = r.checkFree(size + minFreeBytes); err == nil {
+		err = allocateFile(r.filePath(i), size)
+	}
+	return err == nil, err
 }
 
 func (r *Reserve) filePath(i int) string { return filepath.Join(r.dir, strconv.Itoa(i)) }
@@ -89,7 +125,7 @@ func (r *Reserve) releaseAbove(floor int) bool {
 	r.filesMu.Lock()
 	defer r.filesMu.Unlock()
 	r.full.Store(true)
-	for i := governor.ReserveFiles - 1; i >= floor && r.fileSize > 0; i-- {
+	for i := governor.ReserveFiles - 1; i >= floor && r.FileSize() > 0; i-- {
 		if os.Remove(r.filePath(i)) == nil {
 			r.filesLeft.Store(int32(i))
 			return true
@@ -124,7 +160,7 @@ func (r *Reserve) Refill() error {
 }
 
 func (r *Reserve) createFilesLocked() error {
-	if r.fileSize == 0 {
+	if r.FileSize() == 0 {
 		return nil
 	}
 	if err := os.Mkdir(r.dir, 0o750); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -136,14 +172,14 @@ func (r *Reserve) createFilesLocked() error {
 		if r.holdsSpace(i) {
 			continue
 		}
-		if err := r.checkFree(r.fileSize); err != nil {
+		if err := r.checkFree(r.FileSize()); err != nil {
 			return err
 		}
-		if err := allocateFile(r.filePath(i), r.fileSize); err != nil {
+		if err := allocateFile(r.filePath(i), r.FileSize()); err != nil {
 			return err
 		}
 	}
-	spare := min(minFreeBytes, r.fileSize*governor.ReserveFiles)
+	spare := min(minFreeBytes, r.FileSize()*governor.ReserveFiles)
 	if err := r.checkFree(spare); err != nil || !r.full.Load() {
 		return err
 	}
@@ -157,7 +193,7 @@ func (r *Reserve) createFilesLocked() error {
 
 // holdsSpace reports whether reserve file i exists and occupies disk space. In a copy of the data directory it is empty or sparse.
 // The size of the files depends on that of the disk, so half of it suffices.
-func (r *Reserve) holdsSpace(i int) bool { return isAllocated(r.filePath(i), (r.fileSize+1)/2) }
+func (r *Reserve) holdsSpace(i int) bool { return isAllocated(r.filePath(i), (r.FileSize()+1)/2) }
 
 // checkFree returns ENOSPC if the disk is known to have fewer than bytes free.
 func (r *Reserve) checkFree(bytes int64) error {
@@ -228,7 +264,7 @@ func (r *Reserve) NoteFull() { r.full.Store(true) }
 func (r *Reserve) NoteCheckpointsSucceed() { r.tableWriteFailed.Store(false) }
 
 // FileSize returns the size of one file, or 0 if there is no reserve.
-func (r *Reserve) FileSize() int64 { return r.fileSize }
+func (r *Reserve) FileSize() int64 { return r.fileSize.Load() }
 
 // AtFloor reports whether at most floor files are left.
 func (r *Reserve) AtFloor(floor int32) bool { return r.filesLeft.Load() <= floor }

@@ -35,7 +35,7 @@ func (r *Reserve) Headroom() int64 { return r.headroom.bytes.Load() }
 // SetHeadroom changes the size of the headroom. It never takes more than half of the free space. It does nothing on a
 // node that has no reserve.
 func (r *Reserve) SetHeadroom(size int64) error {
-	if r.fileSize == 0 || size == r.Headroom() {
+	if r.FileSize() == 0 || size == r.Headroom() {
 		return nil
 	}
 	r.filesMu.Lock()

@@ -26,8 +26,8 @@ func TestRetryUsesTheReserveUntilItIsEmpty(t *testing.T) {
 			}
 			return len(files)
 		}
-		if countFiles() != governor.ReserveFiles || !isAllocated(r.filePath(0), r.fileSize) {
-			t.Fatalf("%d files; the first is allocated: %t", countFiles(), isAllocated(r.filePath(0), r.fileSize))
+		if countFiles() != governor.ReserveFiles || !isAllocated(r.filePath(0), r.FileSize()) {
+			t.Fatalf("%d files; the first is allocated: %t", countFiles(), isAllocated(r.filePath(0), r.FileSize()))
 		}
 		if err := r.Retry(func() error { return syscall.EIO }); err != syscall.EIO || r.full.Load() || countFiles() != governor.ReserveFiles {
 			t.Errorf("%v counts as a full disk", err)
@@ -42,7 +42,7 @@ func TestRetryUsesTheReserveUntilItIsEmpty(t *testing.T) {
 		if err != nil || !r.full.Load() || countFiles() != governor.ReserveFiles-3 {
 			t.Errorf("after three failures: %v, full %t, %d files", err, r.full.Load(), countFiles())
 		}
-		free = r.fileSize // enough for only one file
+		free = r.FileSize() // enough for only one file
 		if err := r.Refill(); err != nil && !errors.Is(err, syscall.ENOSPC) {
 			t.Error(err)
 		}
@@ -131,15 +131,60 @@ func TestCopiedReserveIsAllocatedAgain(t *testing.T) {
 	t.Parallel()
 	r := &Reserve{}
 	err := r.Open(t.TempDir(), 64<<20, func() (int64, error) { return 1 << 30, nil })
-	for i, size := range []int64{0, r.fileSize} {
+	for i, size := range []int64{0, r.FileSize()} {
 		err = errors.Join(err, os.Remove(r.filePath(i)), os.WriteFile(r.filePath(i), nil, 0o600), os.Truncate(r.filePath(i), size))
 	}
 	if err = errors.Join(err, r.Refill()); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 2 {
-		if got := allocatedBytes(r.filePath(i)); got < r.fileSize {
-			t.Errorf("file %d occupies %d bytes, want %d", i, got, r.fileSize)
+		if got := allocatedBytes(r.filePath(i)); got < r.FileSize() {
+			t.Errorf("file %d occupies %d bytes, want %d", i, got, r.FileSize())
 		}
 	}
+}
+
+// On a large disk the reserve starts small. It keeps its size across restarts, and all of its files if it cannot grow.
+func TestReserveIsResized(t *testing.T) {
+	t.Parallel()
+	const disk = 1 << 40
+	dir, free := t.TempDir(), int64(disk)
+	open := func() *Reserve {
+		r := &Reserve{}
+		if err := r.Open(dir, disk, func() (int64, error) { return free, nil }); err != nil {
+			t.Fatal(err)
+		}
+		return r
+	}
+	expect := func(what string, r *Reserve, size int64) {
+		t.Helper()
+		for i := range governor.ReserveFiles {
+			if got := allocatedBytes(r.filePath(i)); got < size || got >= 2*size || r.FileSize() < size || r.InUse() {
+				t.Fatalf("%s: file %d has %d bytes of %d, want %d; in use: %t", what, i, got, r.FileSize(), size, r.InUse())
+			}
+		}
+	}
+	r, large := open(), governor.ReserveFileSize(disk)
+	small := large / 4
+	expect("new", r, small)
+	free = 0
+	if err := r.Resize(large); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("growing without space: got %v, want ENOSPC", err)
+	}
+	expect("without space", r, small)
+	free = disk
+	r.Release()
+	if err := errors.Join(r.Resize(large), r.Refill()); err != nil {
+		t.Fatal(err)
+	}
+	expect("in use", r, small)
+	if err := r.Resize(large); err != nil {
+		t.Fatal(err)
+	}
+	r = open()
+	expect("reopened", r, large)
+	if err := r.Resize(small); err != nil {
+		t.Fatal(err)
+	}
+	expect("shrunk", r, small)
 }

@@ -26,13 +26,10 @@ func (mgr *Manager) observeUsage() (u governor.Usage) {
 // Usage returns the bytes that the stores, the search indexes and the log occupy.
 func (mgr *Manager) Usage() int64 { return mgr.observeUsage().Total() }
 
-// WatchUsage observes the usage until ctx ends. Each poll also updates the estimates of live data, and the log's segment
-// size and number of spare segments.
+// WatchUsage observes the usage until ctx ends. Each poll also updates the estimates of live data, and the sizes of the log's
+// segments and of the reserve.
 func (mgr *Manager) WatchUsage(ctx context.Context) {
 	background.Repeat(ctx, func() time.Duration {
-		v := mgr.Config.Load()
-		mgr.AOF.SetSegmentSize(mgr.SegmentSize(v))
-		mgr.AOF.SetSpares(mgr.logSpares(v))
 		if mgr.Decision().Bound > 0 {
 			mgr.Shards.Each((*Shard).estimateSpace)
 		}
@@ -42,8 +39,28 @@ func (mgr *Manager) WatchUsage(ctx context.Context) {
 		}
 		background.Signal(mgr.Polled)
 		mgr.Planned()
+		disk, log := mgr.lastDisk(), mgr.observeLog()
+		mgr.sizeLog(func(l governor.LogLoad) governor.LogLoad { return l.Observe(disk.Now, log.Written, disk.Usage.Stores) })
+		mgr.sizeReserve(&disk)
 		return tick.Delay(d.DiskPoll())
 	})
+}
+
+// lastDisk returns the observation of the last call of checkDiskUsage.
+func (mgr *Manager) lastDisk() governor.Disk {
+	mgr.planning.Lock()
+	defer mgr.planning.Unlock()
+	return mgr.observation.Disk
+}
+
+// sizeReserve grows the reserve with the usage. It shrinks it only on an idle node, because the usage of a busy one varies.
+func (mgr *Manager) sizeReserve(disk *governor.Disk) {
+	size, old := disk.Space.ReserveFile(disk.Usage.Total()), mgr.Reserve.FileSize()
+	if size > old || size < old && mgr.idle.Load() {
+		if err := mgr.Reserve.Resize(size); err != nil {
+			mgr.Log.Debug("the disk reserve cannot be resized yet", "error", err)
+		}
+	}
 }
 
 // checkDiskUsage observes the disk usage, and returns the new decision.

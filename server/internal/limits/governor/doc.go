@@ -14,7 +14,7 @@
 // the bound, but deletions wait whenever other writes do.
 //
 //	share of the bound
-//	any     Stores that are half garbage are compacted, and an idle log shrinks (garbage_routine.go).
+//	any     Stores that are half garbage are compacted. An idle node does so at a tenth, and shrinks its log (garbage_routine.go).
 //	75 %    Stores compact in small steps, which need little additional space.
 //	87.5 %  Leaders start to evict, if the policy allows it (eviction.go). This level and the next count the live data
 //	        and the log. All others include garbage.

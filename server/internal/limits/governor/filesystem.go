@@ -70,6 +70,16 @@ func ReserveFileSize(disk int64) int64 {
 	return size
 }
 
+// ReserveFile returns the size of one reserve file for a node that uses the given bytes. Freeing space rewrites at most the
+// node's own files, so a small node needs less than ReserveFileSize, as long as there is room to grow the reserve later.
+func (s Space) ReserveFile(used int64) int64 {
+	size := ReserveFileSize(s.Size)
+	if !s.FreeKnown || s.Free < plentyOfSpace {
+		return size
+	}
+	return min(size, (reserveUsageFactor*used/reserveStep+1)*reserveStep/ReserveFiles)
+}
+
 // CheckpointReserveFloor returns the number of reserve files that a checkpoint of dirty bytes must leave.
 func CheckpointReserveFloor(dirty, fileSize int64) int32 {
 	if dirty > fileSize*ReserveFiles/smallCheckpointShare {

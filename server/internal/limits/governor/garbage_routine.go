@@ -22,7 +22,7 @@ func (a *LogActivity) IsIdle(now time.Duration, position int64) bool {
 
 // ShouldShrink reports whether the log has been used since the last shrink, and is larger than a new one.
 func (a *LogActivity) ShouldShrink(log Log, segmentSize int64) bool {
-	return log.Written >= a.nextShrink && log.Bytes > segmentSize+4*smallSegment
+	return log.Written >= a.nextShrink && log.Bytes > max(segmentSize+smallSegment, 4*smallSegment)
 }
 
 // Shrunk records that the log has been shrunk.
@@ -33,11 +33,38 @@ func DeletionsAwaitCheckpoint(size, storedKeys, liveKeys int64) bool {
 	return size >= 4*minGarbage && liveKeys < storedKeys/2
 }
 
-// CompactionDue reports whether a whole store is worth compacting: half of it is garbage, or a quarter on an idle node.
-func CompactionDue(size, garbage int64, idle bool) bool {
-	part := int64(2)
+// StoreGarbage describes the space that compacting a whole store would free.
+type StoreGarbage struct {
+	Size           int64 // of the store
+	Garbage        int64
+	Recompressible int64 // see store.Metrics
+}
+
+// Freeable returns the bytes that a routine compaction is expected to free. Only an idle node recompresses values.
+func (g StoreGarbage) Freeable(idle bool) int64 {
 	if idle {
-		part = 4
+		return g.Garbage + g.Recompressible/recompressionDivisor
 	}
-	return garbage >= max(size/part, minGarbage)
+	return g.Garbage
+}
+
+// CompactionDue reports whether the store is worth compacting: that frees half of it, or a tenth on an idle node.
+func (g StoreGarbage) CompactionDue(idle bool) bool {
+	if idle {
+		return g.Freeable(idle) >= max(g.Size/10, minIdleGarbage)
+	}
+	return g.Freeable(idle) >= max(g.Size/2, minGarbage)
+}
+
+// RoutineGarbage returns the share of garbage that a routine compaction leaves in value files.
+func RoutineGarbage(idle bool) float64 {
+	if idle {
+		return idleGarbage
+	}
+	return busyGarbage
+}
+
+// OverwriteRest returns the time after a routine compaction during which a busy node counts only deleted records as garbage.
+func OverwriteRest(took time.Duration) time.Duration {
+	return max(minOverwriteRest, overwriteRestFactor*took)
 }

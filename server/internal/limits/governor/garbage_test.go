@@ -53,3 +53,62 @@ func TestPinnedLogWithTheLargestDirective(t *testing.T) {
 		t.Errorf("got %d bytes, want %d", got, 100*mb)
 	}
 }
+
+func TestRoutineCompactionIsDueEarlierWhenIdle(t *testing.T) {
+	for _, c := range []struct {
+		store      StoreGarbage
+		busy, idle bool
+	}{
+		{StoreGarbage{Size: 100 * mb, Garbage: 9 * mb}, false, false},
+		{StoreGarbage{Size: 100 * mb, Garbage: 11 * mb}, false, true},
+		{StoreGarbage{Size: 100 * mb, Recompressible: 90 * mb}, false, true},
+		{StoreGarbage{Size: 100 * mb, Garbage: 50 * mb}, true, true},
+		{StoreGarbage{Size: 3 * mb, Garbage: 2 * mb}, false, true},
+		{StoreGarbage{Size: mb, Garbage: mb / 2}, false, false},
+	} {
+		if busy, idle := c.store.CompactionDue(false), c.store.CompactionDue(true); busy != c.busy || idle != c.idle {
+			t.Errorf("%+v: due when busy: %t, when idle: %t; want %t and %t", c.store, busy, idle, c.busy, c.idle)
+		}
+	}
+}
+
+func TestLogSegmentFollowsTheLoad(t *testing.T) {
+	var load LogLoad
+	now, written := time.Duration(0), int64(0)
+	if got := (Space{}).LogSegment(64*mb, load); got != 64*mb {
+		t.Errorf("without an observation: got %d bytes", got)
+	}
+	for _, c := range []struct {
+		name               string
+		seconds            int
+		rate, stores, want int64
+	}{
+		{"a small node", 10, mb, 30 * mb, 4 * mb},
+		{"larger stores", 1, mb, 400 * mb, 16 * mb},
+		{"a burst", 1, 100 * mb, 30 * mb, 64 * mb},
+		{"a pause", 30, 0, 30 * mb, 64 * mb},
+		{"long after the burst", 300, mb, 30 * mb, 4 * mb},
+		{"a large node", 1, 0, 100 << 30, 64 * mb},
+	} {
+		for range c.seconds {
+			now, written = now+time.Second, written+c.rate
+			load = load.Observe(now, written, c.stores)
+		}
+		if got := (Space{}).LogSegment(64*mb, load); got != c.want {
+			t.Errorf("%s: got %d bytes, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+func TestReserveFollowsTheUsageOnALargeDisk(t *testing.T) {
+	for _, c := range []struct{ free, used, want int64 }{
+		{100 << 30, 0, 16 * mb},
+		{100 << 30, 20 * mb, 48 * mb},
+		{100 << 30, 10 << 30, 64 * mb},
+		{1 << 30, 0, 64 * mb},
+	} {
+		if got := ReserveFiles * (Space{Size: 200 << 30, Free: c.free, FreeKnown: true}).ReserveFile(c.used); got != c.want {
+			t.Errorf("with %d bytes free and %d used: got %d bytes, want %d", c.free, c.used, got, c.want)
+		}
+	}
+}

@@ -25,9 +25,9 @@ func (s Space) limit(wanted, divisor, floor int64) int64 {
 	return wanted
 }
 
-// LogSegment returns log-segment-size, capped for small disks.
-func (s Space) LogSegment(configured int64) int64 {
-	return s.limit(configured, segmentDivisor, minLogSegment)
+// LogSegment returns log-segment-size, capped for small disks and for a small load.
+func (s Space) LogSegment(configured int64, load LogLoad) int64 {
+	return min(s.limit(configured, segmentDivisor, minLogSegment), load.segment())
 }
 
 // CheckpointLog returns checkpoint-log-bytes, capped for small disks.

@@ -67,11 +67,30 @@ const (
 // Freeing garbage far from any limit.
 const (
 	minGarbage     = 4 << 20 // a store with less is not compacted
-	RoutineGarbage = 0.15    // share of garbage that remains in value files
+	minIdleGarbage = 1 << 20 // the same on an idle node
+
+	// Shares of garbage that remain in value files.
+	busyGarbage = 0.15
+	idleGarbage = 0.05
+
+	recompressionDivisor = 3 // of the size of value files without a shared dictionary; about so much is freed by using it
+
+	// Ordinary compactions bound the space of overwritten records, and a small store collects many with each checkpoint. So a
+	// busy node rests for this long, and for so many times the duration of a compaction, before they justify another one.
+	minOverwriteRest    = time.Minute
+	overwriteRestFactor = 50
 
 	idleLogTime  = 15 * time.Second // a log that grows by less than idleLogBytes in this time is idle
 	idleLogBytes = 64 << 10
 	smallSegment = 1 << 20 // size of the segment that aof.Log.Shrink switches to
+)
+
+// The size of the log's segments follows the load (log_load.go).
+const (
+	minLoadSegment      = 4 << 20
+	storeSegmentDivisor = 32              // of the stores' size
+	minSegmentTime      = 2 * time.Second // that a segment lasts at the peak rate
+	peakRateMemory      = time.Minute     // time constant of that peak
 )
 
 // Freeing garbage near the bound.
@@ -141,6 +160,10 @@ const (
 	ReserveFiles    = 64 // each is smaller than the space that a start would consume if it were free
 	reserveDivisor  = 32 // the reserve takes at most 1/reserveDivisor of the disk
 	maxReserveBytes = 64 << 20
+
+	// On a disk with plenty of space, the reserve is reserveUsageFactor times the node's usage, rounded up to reserveStep.
+	reserveUsageFactor = 2
+	reserveStep        = 16 << 20
 
 	smallCheckpointShare = 8 // a checkpoint is small if it needs less than this fraction of the reserve
 )

@@ -204,24 +204,30 @@ func (s *clusterStatusCmd) Run() error {
 // shortID returns the first 8 characters of a node ID. Commands accept such prefixes.
 func shortID(id metadata.NodeID) string { return string(id[:min(len(id), 8)]) }
 
+// clusterState returns the word with which the status sums up the cluster.
+func clusterState(r *status.Report) string {
+	switch {
+	case !r.Settled:
+		return "changing"
+	case slices.ContainsFunc(r.Nodes, func(n status.NodeReport) bool { return !n.Answers }):
+		return "not complete"
+	case catchingUpReplica(r) != "":
+		return "catching up"
+	case laggingVoter(r, false) != "": // as while its node replaces the store with a copy
+		return "degraded"
+	}
+	return "settled"
+}
+
 func printReport(w io.Writer, r *status.Report) error {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
-	settled := "settled"
-	switch {
-	case !r.Settled:
-		settled = "changing"
-	case slices.ContainsFunc(r.Nodes, func(n status.NodeReport) bool { return !n.Answers }):
-		settled = "not complete"
-	case catchingUpReplica(r) != "":
-		settled = "catching up"
-	}
 	p("%s\n", r.Outlook())
 	readers := ""
 	if r.ReadReplicas > 0 {
 		readers = fmt.Sprintf(" and %d for reads", r.ReadReplicas)
 	}
-	p("cluster %s, epoch %d, %d replicas%s, %s\n", r.ClusterID, r.Epoch, r.ReplicationFactor, readers, settled)
+	p("cluster %s, epoch %d, %d replicas%s, %s\n", r.ClusterID, r.Epoch, r.ReplicationFactor, readers, clusterState(r))
 	if line := backupLine(&r.BackupsReport, time.Now()); line != "" {
 		p("%s\n", line)
 	}

@@ -66,6 +66,25 @@ func TestReportIsReadable(t *testing.T) {
 	}
 }
 
+// A node answers without its replica while it replaces the store, and the replica then needs a moment to find its leader.
+func TestReportIsNotSettledWithoutAVoter(t *testing.T) {
+	for _, c := range []struct {
+		voter status.ReplicaReport
+		want  string
+	}{
+		{status.ReplicaReport{Role: "voter", Answers: true}, "settled"},
+		{status.ReplicaReport{Role: "voter", Answers: true, Condition: "lagging"}, "catching up"},
+		{status.ReplicaReport{Role: "voter"}, "degraded"},
+		{status.ReplicaReport{Role: "voter", Answers: true, Condition: "leaderless"}, "degraded"},
+	} {
+		var out strings.Builder
+		r := status.Report{Settled: true, ReplicationFactor: 3, Groups: []status.GroupReport{{Group: 1, Replicas: []status.ReplicaReport{c.voter}}}}
+		if err := printReport(&out, &r); err != nil || !strings.Contains(out.String(), "3 replicas, "+c.want+"\n") {
+			t.Errorf("%+v: got the error %v and\n%s\nwant %q", c.voter, err, out.String(), c.want)
+		}
+	}
+}
+
 func TestWaitSaysWhatLacks(t *testing.T) {
 	leader := status.ReplicaReport{Node: "a", Role: "leader", Answers: true}
 	other := status.ReplicaReport{Node: "c", Role: "voter", Answers: true}

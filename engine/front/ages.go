@@ -1,40 +1,36 @@
 package front
 
-// ages remembers in which order keys have left the front, so that LRU eviction from the disk can rank cold keys. A key
-// takes one cell of two bytes: a tag of 10 bits, and the epoch in which the key left. A new epoch begins whenever a
-// fixed share of the stored keys has left. A full bucket forgets its oldest key, and an unknown key counts as older
-// than all known ones, so a table that is too small still protects the most recently used keys. One lookup in 128
-// returns the age of another key.
+// ages remembers when cold keys were last used, so that LRU eviction can rank them among the resident ones. A key takes one cell
+// of two bytes: a tag of 10 bits, and the label of a time (ages_periods.go). A full bucket forgets its oldest key, and an unknown
+// key counts as older than all known ones, so a table that is too small still protects the most recently used keys. One lookup
+// in 128 returns the age of another key.
 //
-// The table is split into parts that are resized one at a time, which keeps the pause short. A part's size is a power
-// of two, so that the bucket of a key can be derived after a resize although its hash is not stored.
+// The table is split into parts. Additions drive a sweep through them, which merges labels and resizes one part at a time, so
+// the pause is short. A part's size is a power of two, so that the bucket of a key can be derived after a resize although its
+// hash is not stored.
 type ages struct {
 	parts       [][]ageBucket // nil while the table is off
 	wantBuckets int           // for all parts together
-	epochLength int64         // keys per epoch
 	bytes       int64
+	periods     periods
+	since       uint32 // the table may lack the uses until this time
 
-	epoch     uint16
-	inEpoch   int64 // keys that have left in this epoch
-	sweptPart int   // parts below it have been swept in this epoch
-
-	// lastUses has, for each epoch, the latest use of any key that has left until its end, in seconds.
-	lastUses [epochMask + 1]uint32
+	sweepLength int64         // additions per sweep
+	added       int64         // during this sweep
+	sweptPart   int           // the parts below it have been swept
+	sweptCells  [labels]int64 // by label
 }
 
-// ageBucket has cells of a tag above an epoch. A free cell is 0.
+// ageBucket has cells of a tag above a label. A free cell is 0.
 type ageBucket [8]uint16
 
 const (
 	ageParts      = 256
 	ageBucketSize = 16
-	epochBits     = 6
-	epochMask     = 1<<epochBits - 1
 
-	// epochsPerTurnover is the number of epochs in which as many keys leave the front as are stored.
-	epochsPerTurnover = 24
-	// maxAge is the age at which a cell is freed. That happens well before its epoch could be taken for a new one.
-	maxAge = epochMask - 3
+	// sweepsPerTurnover is the number of sweeps during which as many keys are added as are stored. Each can free one label.
+	sweepsPerTurnover = 24
+	minSweepLength    = 128
 
 	// AgeBytesPerKey is the size of a table of ages in which few buckets overflow, per key.
 	AgeBytesPerKey = 4
@@ -50,92 +46,68 @@ func (f *Front) SetAgesSize(bytes, keys int64) {
 	}
 	if a.parts == nil {
 		a.parts = make([][]ageBucket, ageParts)
-		for i := range a.lastUses {
-			a.lastUses[i] = f.coldUses.now.Load()
-		}
+		a.since = f.coldUses.now.Load()
 	}
 	a.wantBuckets = int(max(bytes/ageBucketSize, ageParts))
-	a.epochLength = max(keys/epochsPerTurnover, ageParts)
+	a.sweepLength = max(keys/sweepsPerTurnover, minSweepLength)
 }
 
 // AgesBytes returns the memory that the table of ages uses, on the Go heap.
 func (f *Front) AgesBytes() int64 { return f.ages.bytes }
 
-// ColdAge returns how long ago the key at l has left the front, in epochs, if that is known. It needs the shared lock.
-func (f *Front) ColdAge(l *Loc) (age uint32, ok bool) {
-	a := &f.ages
+// ColdUseTime returns the approximate time of the last use of the cold key at l, if that is known. It needs the shared lock.
+func (f *Front) ColdUseTime(l *Loc) (seconds uint32, ok bool) { return f.ages.get(l) }
+
+func (a *ages) get(l *Loc) (seconds uint32, ok bool) {
 	if a.parts == nil || l.Space.nodes {
 		return 0, false
 	}
 	part, bucket, tag := ageKey(l)
 	if buckets := a.parts[part]; buckets != nil {
 		for _, cell := range &buckets[bucket&(len(buckets)-1)] {
-			if cell>>epochBits == tag {
-				return uint32(a.ageOf(cell)), true
+			if cell>>labelBits == tag {
+				return a.timeOf(cell), true
 			}
 		}
 	}
 	return 0, false
 }
 
-// SetColdAge gives the key at l an age that ColdAge has returned in another front. Unlike a key that leaves, it does not advance
-// the epoch. It needs the exclusive lock.
-func (f *Front) SetColdAge(l *Loc, age uint32) {
-	a := &f.ages
-	if a.parts == nil || l.Space.nodes || age >= maxAge {
-		return
-	}
-	part, bucket, tag := ageKey(l)
-	a.resize(part)
-	buckets := a.parts[part]
-	a.put(&buckets[bucket&(len(buckets)-1)], tag<<epochBits|(a.epoch-uint16(age))&epochMask)
-}
-
-// TouchCold records an access of the cold key at l, as if it had just left the front with the recency word use. rank is as
-// for eviction. It needs the exclusive lock.
+// TouchCold records that the cold key at l has the recency word use. rank is as for eviction; if it is nil, the history is not
+// updated. It needs the exclusive lock.
 func (f *Front) TouchCold(l *Loc, use uint32, rank func(use uint32) uint32) {
 	f.noteColdUse(l, use)
-	if age, ok := f.ColdAge(l); !ok || age > 0 { // repeated accesses must not shorten the epoch
-		f.ages.add(l)
+	if rank != nil {
+		f.history.add(l, use, rank)
 	}
-	f.history.add(l, use, rank)
 }
 
 func ageKey(l *Loc) (part, bucket int, tag uint16) {
 	hash := (l.Hash ^ uint64(l.Space.Number)<<keyHashBits) * 0x9e3779b97f4a7c15
-	return int(hash >> 56), int(hash >> 16 & (1<<30 - 1)), max(uint16(hash>>46)&(1<<(16-epochBits)-1), 1)
+	return int(hash >> 56), int(hash >> 16 & (1<<30 - 1)), max(uint16(hash>>46)&(1<<(16-labelBits)-1), 1)
 }
 
-func (a *ages) ageOf(cell uint16) uint16 { return (a.epoch - cell) & epochMask }
+func (a *ages) timeOf(cell uint16) uint32 { return a.periods.time[cell&labelMask] }
 
-// noteUse records the last use of a key that leaves in this epoch.
-func (a *ages) noteUse(at uint32) { a.lastUses[a.epoch] = max(a.lastUses[a.epoch], at) }
-
-// lastUse returns an upper bound for the last use of the cold key at l. A key without a cell has been swept, or is at least as
+// lastUse returns an upper bound for the last use of the cold key at l. A key without a cell has never had one, or is at least as
 // old as all keys of its full bucket.
 func (a *ages) lastUse(l *Loc) uint32 {
 	part, bucket, tag := ageKey(l)
-	var cells ageBucket
-	if buckets := a.parts[part]; buckets != nil {
-		cells = buckets[bucket&(len(buckets)-1)]
+	buckets := a.parts[part]
+	if buckets == nil {
+		return a.since
 	}
-	var oldest uint16
-	for _, cell := range cells {
-		switch {
-		case cell == 0:
-			oldest = maxAge
-		case cell>>epochBits == tag:
-			return a.lastUses[cell&epochMask]
-		default:
-			oldest = max(oldest, a.ageOf(cell))
-		}
+	b := &buckets[bucket&(len(buckets)-1)]
+	cell := b[a.placeIn(b, tag)]
+	if cell == 0 {
+		return a.since
 	}
-	return a.lastUses[(a.epoch-min(oldest, maxAge))&epochMask]
+	return max(a.since, a.periods.latestUpTo(cell&labelMask))
 }
 
-// add records that the key at l leaves the front.
-func (a *ages) add(l *Loc) {
-	if a.parts == nil || l.Space.nodes {
+// add records the last use of the key at l.
+func (a *ages) add(l *Loc, at, now uint32) {
+	if a.parts == nil {
 		return
 	}
 	part, bucket, tag := ageKey(l)
@@ -143,47 +115,53 @@ func (a *ages) add(l *Loc) {
 		a.resize(part)
 	}
 	buckets := a.parts[part]
-	a.put(&buckets[bucket&(len(buckets)-1)], tag<<epochBits|a.epoch)
-	a.inEpoch++
-	if a.inEpoch*ageParts >= int64(a.sweptPart+1)*a.epochLength {
+	a.put(&buckets[bucket&(len(buckets)-1)], tag<<labelBits|a.periods.labelFor(at, now))
+	a.added++
+	due := min(a.added*ageParts/a.sweepLength, int64(a.sweptPart+ageParts/minSweepLength), ageParts)
+	for ; int64(a.sweptPart) < due; a.sweptPart++ {
 		a.sweep(a.sweptPart)
-		if a.sweptPart++; a.sweptPart == ageParts {
-			a.lastUses[(a.epoch+1)&epochMask] = a.lastUses[a.epoch]
-			a.epoch, a.inEpoch, a.sweptPart = (a.epoch+1)&epochMask, 0, 0
-		}
+	}
+	if a.sweptPart == ageParts {
+		a.periods.endMerge()
+		a.periods.beginMerge(&a.sweptCells, now)
+		a.added, a.sweptPart, a.sweptCells = 0, 0, [labels]int64{}
 	}
 }
 
-// put stores a cell in place of the one with the same tag, of a free one, or of the oldest one. Of two cells that compete
-// for one place, the younger one stays.
+// placeIn returns the index of the cell with the tag, or else of a free one, or else of the oldest one.
+func (a *ages) placeIn(b *ageBucket, tag uint16) (index int) {
+	for i, cell := range b { // the free cells are the last
+		if cell == 0 || cell>>labelBits == tag {
+			return i
+		}
+		if a.timeOf(cell) < a.timeOf(b[index]) {
+			index = i
+		}
+	}
+	return index
+}
+
+// put stores a cell in a bucket. Of two cells that compete for one place, the younger one stays.
 func (a *ages) put(b *ageBucket, cell uint16) {
-	target, targetAge := 0, -1
-	for i, other := range b {
-		age := int(a.ageOf(other))
-		if other>>epochBits == cell>>epochBits {
-			target, targetAge = i, age
-			break
-		}
-		if other == 0 {
-			age = epochMask + 1
-		}
-		if age > targetAge {
-			target, targetAge = i, age
-		}
-	}
-	if targetAge >= int(a.ageOf(cell)) {
-		b[target] = cell
+	other := &b[a.placeIn(b, cell>>labelBits)]
+	if *other == 0 || a.timeOf(*other) <= a.timeOf(cell) {
+		*other = cell
 	}
 }
 
-// sweep frees the cells of a part that have reached maxAge, and adapts the size of the part.
+// sweep changes the merged label in a part, counts the cells, and adapts the size of the part.
 func (a *ages) sweep(part int) {
-	buckets := a.parts[part]
+	buckets, p := a.parts[part], &a.periods
 	for i := range buckets {
 		for j, cell := range &buckets[i] {
-			if a.ageOf(cell) >= maxAge {
-				buckets[i][j] = 0
+			if cell == 0 {
+				break
 			}
+			if p.merging && cell&labelMask == p.from {
+				cell = cell&^labelMask | p.into
+				buckets[i][j] = cell
+			}
+			a.sweptCells[cell&labelMask]++
 		}
 	}
 	if buckets != nil {

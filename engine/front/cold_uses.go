@@ -42,7 +42,7 @@ func (f *Front) ColdIdle(l *Loc) uint32 {
 	return max(c.now.Load(), last) - last
 }
 
-// noteColdUse records the recency word of a key that is or becomes cold. It must precede ages.add, which may end the epoch.
+// noteColdUse records the recency word of a key that is or becomes cold.
 func (f *Front) noteColdUse(l *Loc, use uint32) {
 	if l.Space.nodes {
 		return
@@ -52,23 +52,17 @@ func (f *Front) noteColdUse(l *Loc, use uint32) {
 		c.cells = new([coldUseCells]uint32)
 	}
 	now := c.now.Load()
-	at := now - min(Idle(use, now), now)
+	at := UseTime(use, now)
 	first, second := c.cellsOf(l)
 	*first, *second = max(*first, at), max(*second, at)
-	f.ages.noteUse(at)
+	f.ages.add(l, at, now)
 }
 
 // noteLeaving records that the entry at l is about to be dropped. A key that was loaded but not used keeps its records.
 // rank is as for eviction; if it is nil, the history is not updated.
 func (f *Front) noteLeaving(l *Loc, rank func(use uint32) uint32) {
 	f.markCold(l)
-	use := f.Recency(l)
-	if IsUnused(use) {
-		return
-	}
-	f.noteColdUse(l, use)
-	f.ages.add(l)
-	if rank != nil {
-		f.history.add(l, use, rank)
+	if use := f.Recency(l); !IsUnused(use) {
+		f.TouchCold(l, use, rank)
 	}
 }

@@ -161,7 +161,7 @@ func (h *evictHand) candidatesOf(seg *segment, cells []cell) []cell {
 
 // prefetchColdRecords loads the cache lines that record the key at l once it is cold.
 func (f *Front) prefetchColdRecords(l *Loc) uint64 {
-	age, _ := f.ColdAge(l)
+	age, _ := f.ColdUseTime(l)
 	use, _ := f.PastUse(l)
 	return uint64(age+use+l.Space.Epoch(l.Slot)) + l.Space.prefetchFilter(l.Slot, l.Hash)
 }

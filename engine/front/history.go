@@ -45,12 +45,14 @@ func (f *Front) SetHistorySize(bytes int64) {
 func (f *Front) HistoryBytes() int64 { return f.history.bytes }
 
 // PastUse returns the recency word that the key at l had when it was last evicted, if the history has it. It needs the shared lock.
-func (f *Front) PastUse(l *Loc) (use uint32, ok bool) {
-	if f.history.parts == nil || l.Space.nodes {
+func (f *Front) PastUse(l *Loc) (use uint32, ok bool) { return f.history.get(l) }
+
+func (h *history) get(l *Loc) (use uint32, ok bool) {
+	if h.parts == nil || l.Space.nodes {
 		return 0, false
 	}
 	part, tag := historyKey(l)
-	if buckets := f.history.parts[part]; buckets != nil {
+	if buckets := h.parts[part]; buckets != nil {
 		for _, cell := range bucketOf(buckets, tag) {
 			if cell.tag == tag {
 				return cell.use, true
@@ -58,12 +60,6 @@ func (f *Front) PastUse(l *Loc) (use uint32, ok bool) {
 		}
 	}
 	return 0, false
-}
-
-// SetPastUse gives the key at l a recency word that PastUse has returned in another front. rank is as for eviction. It needs the
-// exclusive lock.
-func (f *Front) SetPastUse(l *Loc, use uint32, rank func(use uint32) uint32) {
-	f.history.add(l, use, rank)
 }
 
 func historyKey(l *Loc) (part int, tag uint32) {

@@ -51,6 +51,9 @@ func WithFrequency(now uint32, frequency uint8) uint32 {
 // Idle returns the seconds from the last use until now, modulo 194 days.
 func Idle(use, now uint32) uint32 { return (now - use>>secondsShift) & secondsMask }
 
+// UseTime returns the time of the last use, in seconds.
+func UseTime(use, now uint32) uint32 { return now - min(Idle(use, now), now) }
+
 // Reused returns use with its counter raised above that of a new entry. It marks an entry that was used again in a
 // later second.
 func Reused(use uint32) uint32 { return use&^maxFrequency | max(counter(use), NewFrequency+1) }

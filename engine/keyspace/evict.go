@@ -310,13 +310,12 @@ func (v *Victims) score(k Key, use uint32, expire int64) uint64 {
 
 // scoreUnused rates a key that has been loaded but not used, as after a restart. It ranks like a cold key.
 func (v *Victims) scoreUnused(l *front.Loc) uint64 {
-	const aboveUsedKeys = 1 << 32
 	u, f := &v.ks.usage, v.ks.front
 	if use, ok := f.PastUse(l); ok && v.rule.Prefer == LeastFrequent {
 		return math.MaxUint8 - uint64(u.lfuParams().Frequency(use, u.clock.Load()))
 	}
-	if age, ok := f.ColdAge(l); ok {
-		return aboveUsedKeys + uint64(age)
+	if at, ok := f.ColdUseTime(l); ok && v.rule.Prefer == LeastRecent {
+		return uint64(u.clock.Load() - min(at, u.clock.Load()))
 	}
 	return math.MaxUint64
 }

@@ -28,6 +28,8 @@ type Hand struct {
 	scored    []scoredRecord
 	// the stamp of the most recent record that had one
 	lastStamp uint64
+	// The time of the latest sample, by the recency clock. Idle times refer to it, so that scores do not change during a plan.
+	sampledAt uint32
 }
 
 // evictionPlan is the result of a sample.
@@ -47,8 +49,7 @@ type evictionPlan struct {
 	tieShare  float64 // the fraction of keys with a score equal to threshold that is chosen
 	tieCredit float64 // accumulates tieShare; a tied key is chosen whenever it reaches 1
 
-	madeAt  uint32 // by the recency clock
-	scanned int    // records that have been examined under this plan
+	scanned, maxScanned int // records that have been examined under this plan, and after which it is renewed
 }
 
 const (
@@ -58,9 +59,10 @@ const (
 	// A step is fruitless if it finds fewer than one victim in this many records.
 	fruitlessRatio = 128
 
-	// A plan is renewed after this many records or seconds.
-	planRecords = 1 << 16
-	planSeconds = 10
+	// A plan is renewed after this many records or seconds, or this part of a turn.
+	planRecords     = 1 << 16
+	planSeconds     = 10
+	planTurnDivisor = 4
 	// A plan that takes rate limiters is renewed sooner, since other keys may have been added.
 	limiterPlanSeconds = 1
 
@@ -107,8 +109,8 @@ func (h *Hand) Next(rule EvictionRule, share float64, want int64, maxKeys int) (
 	if rule != v.rule {
 		v.rule, v.pool = rule, nil
 	}
-	age := v.ks.usage.clock.Load() - p.madeAt
-	stale := p.scanned >= planRecords || age >= planSeconds || p.takesLimiters && age >= limiterPlanSeconds
+	age := v.ks.usage.clock.Load() - h.sampledAt
+	stale := p.scanned >= p.maxScanned || age >= planSeconds || p.takesLimiters && age >= limiterPlanSeconds
 	if stale || p.rule != rule || p.share != share || len(p.targets) == 0 {
 		if err := h.makePlan(rule, share, false); err != nil {
 			return c, err
@@ -147,6 +149,7 @@ func (h *Hand) Next(rule EvictionRule, share float64, want int64, maxKeys int) (
 // sample returns scored samples of the stored keys. If it has listed the keys with a TTL, it returns that list too.
 func (h *Hand) sample() (sample []sampledKey, timed *timedKeys, err error) {
 	v := h.victims
+	h.sampledAt = v.ks.usage.clock.Load()
 	sample = make([]sampledKey, 0, sampleRuns*coldRunLength)
 	add := func(db int, list []storedRecord) {
 		h.scored = h.appendScored(h.scored[:0], db, list)
@@ -185,7 +188,8 @@ func (h *Hand) makePlan(rule EvictionRule, share float64, takesLimiters bool) er
 		return err
 	}
 	slices.SortFunc(sample, func(a, b sampledKey) int { return cmp.Compare(b.score, a.score) })
-	p := evictionPlan{rule: rule, share: share, takesLimiters: takesLimiters, timed: timed, madeAt: v.ks.usage.clock.Load(), tieCredit: 0.5}
+	p := evictionPlan{rule: rule, share: share, takesLimiters: takesLimiters, timed: timed, tieCredit: 0.5}
+	p.maxScanned = int(min(max(v.keyCount()/planTurnDivisor, int64(len(sample))), planRecords))
 	var all, evictable int64
 	for _, r := range sample {
 		all += r.bytes
@@ -325,6 +329,18 @@ func (p *evictionPlan) shouldEvict(score uint64) bool {
 	return true
 }
 
+// keyCount returns the number of keys in the databases that v covers.
+func (v *Victims) keyCount() (n int64) {
+	v.ks.mu.RLock()
+	defer v.ks.mu.RUnlock()
+	for db, sp := range v.ks.mu.dbs[:Databases] {
+		if v.covers(db) {
+			n += sp.Len()
+		}
+	}
+	return n
+}
+
 // randomDB picks a database at random, weighted by its number of keys.
 func (v *Victims) randomDB() int {
 	if v.restricted {
@@ -379,26 +395,28 @@ func (h *Hand) scoreLocked(l *front.Loc, expire int64) uint64 {
 	case SoonestDue:
 		return math.MaxUint64 - uint64(expire)
 	}
-	return uint64(h.victims.ks.rankLocked(l, h.victims.rule.Prefer))<<rankShift | (math.MaxUint32 - min(h.lastStamp, math.MaxUint32-1))
+	return uint64(h.victims.ks.rankLocked(l, h.victims.rule.Prefer, h.sampledAt))<<rankShift | (math.MaxUint32 - min(h.lastStamp, math.MaxUint32-1))
 }
 
-// rankLocked rates a key by its recency or frequency. Higher ranks are evicted first.
-func (ks *Keyspace) rankLocked(l *front.Loc, prefer Preference) uint32 {
-	const aboveIdleTimes = 1 << 24
+// rankLocked rates a key by its recency or frequency at a recent time. Higher ranks are evicted first.
+func (ks *Keyspace) rankLocked(l *front.Loc, prefer Preference, at uint32) uint32 {
+	const maxIdle = 1<<24 - 1
 	u, f := &ks.usage, ks.front
 	use, known := ks.residentUse(l)
 	if !known {
 		use, known = f.PastUse(l)
 	}
-	now, byFrequency := u.clock.Load(), prefer == LeastFrequent
-	switch {
-	case known && byFrequency:
-		return (math.MaxUint8-uint32(u.lfuParams().Frequency(use, now)))*aboveIdleTimes | front.Idle(use, now)
-	case known:
-		return front.Idle(use, now)
+	now := u.clock.Load()
+	usedAt := front.UseTime(use, now)
+	if !known && prefer != LeastFrequent {
+		usedAt, known = f.ColdUseTime(l)
 	}
-	if age, ok := f.ColdAge(l); ok && !byFrequency {
-		return aboveIdleTimes + age
+	if !known {
+		return math.MaxUint32
 	}
-	return math.MaxUint32
+	idle := min(at-min(usedAt, at), maxIdle)
+	if prefer == LeastFrequent {
+		return (math.MaxUint8-uint32(u.lfuParams().Frequency(use, now)))<<24 | idle
+	}
+	return idle
 }

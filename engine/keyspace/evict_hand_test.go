@@ -176,6 +176,7 @@ func TestHandEvictsOldKeysFromOneRange(t *testing.T) {
 	h.PauseSlotFills(true)
 	hand, young, total, spread := newVictims(h).NewHand(), 0, 0, 0
 	for next := 0; next < 2*capacity; next += batch {
+		h.SetRecencyClock(uint32(1 + next/batch))
 		h.setMany(0, next, next+batch, noTTL)
 		for i := range hot {
 			if _, ok := h.get(fmt.Sprint("k", i)); !ok {

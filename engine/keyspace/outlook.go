@@ -17,7 +17,8 @@ import (
 //   - At half the size, a hit would be a miss if its key ranks in the half that eviction would take first. A periodic sample of the
 //     keys gives the rank at which that half begins.
 //
-// Unlike a simulated LRU list, this covers every policy, TTLs and deletions, and costs nothing for a key that was just used.
+// Unlike a simulated LRU list, this covers TTLs and deletions, and costs nothing for a key that was just used. Policies that ignore
+// the use of keys are treated as LRU.
 
 // Outlook has a replica's statistics on the evictions from a database.
 type Outlook struct {
@@ -41,6 +42,8 @@ type outlook struct {
 	// sampleMask is ghosts.mask, for use without the lock.
 	sampleMask atomic.Uint64
 	hasGhosts  atomic.Bool
+	// limit is that of the last survey, and fullSize the size at the last eviction under it, or 0.
+	limit, fullSize atomic.Int64
 
 	mu struct {
 		lock.Leaf
@@ -97,6 +100,7 @@ func (tx *Tx) Evict(db int, key []byte, expire int64) {
 	o.mu.ghosts.add(ghost{hash: hash, bytes: bytes, expire: expire}, sp.Len(), size)
 	o.sampleMask.Store(o.mu.ghosts.mask)
 	o.hasGhosts.Store(true)
+	o.fullSize.Store(size)
 }
 
 // predictMiss counts a read of an absent key if a larger cache would have had it. A write would have changed or deleted it there.
@@ -129,6 +133,7 @@ func (ks *Keyspace) forgetGhosts(db int) {
 	if o := ks.usage.outlooks[db].Load(); o != nil {
 		o.half.Store(nil)
 		o.hasGhosts.Store(false)
+		o.fullSize.Store(0)
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		o.mu.ghosts = ghosts{}
@@ -148,19 +153,23 @@ func (ks *Keyspace) predictHitLocked(db int, l *front.Loc) {
 	if half == nil {
 		return
 	}
-	if rank := ks.rankLocked(l, half.prefer); rank > half.rank {
+	if rank := ks.rankLocked(l, half.prefer, ks.usage.clock.Load()); rank > half.rank {
 		o.lost.Add(wholeHit)
 	} else if rank == half.rank {
 		o.lost.Add(half.tiedPart)
 	}
 }
 
-// SurveyOutlook determines which keys of a database would not fit into half of its limit. Without a limit, or once keys have been
-// evicted, that is half of its size. It must be called without the lock, and calls pace every few dozen microseconds.
+// SurveyOutlook determines which keys of a database would not fit into half of its limit. The size at which it has
+// lost keys counts as the limit, since the node's may be lower, and without either the present size does. It must be called
+// without the lock, and calls pace every few dozen microseconds.
 func (ks *Keyspace) SurveyOutlook(db int, limit int64, prefer Preference, random func() uint64, pace func()) error {
 	o, size := ks.outlookOf(db), ks.DatabaseSize(db).Bytes
-	if o.hasGhosts.Load() || limit == 0 {
-		limit = size
+	if before := o.limit.Swap(limit); before != 0 && before != limit {
+		o.fullSize.Store(0)
+	}
+	if full := o.fullSize.Load(); full > 0 || limit == 0 {
+		limit = max(full, size)
 	}
 	if size <= limit/2 {
 		o.half.Store(nil)

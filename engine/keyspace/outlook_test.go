@@ -161,3 +161,47 @@ func TestOnlyMissesThatEvictionCausedAreGains(t *testing.T) {
 		}
 	}
 }
+
+// After its limit was raised, or its keys have expired, a cache may fit into half of the limit.
+func TestCacheWithRoomLosesNothingAtHalf(t *testing.T) {
+	for _, change := range []string{"none", "higher limit", "fewer keys"} {
+		h := open(t, vfs.NewMem())
+		defer h.close()
+		h.setMany(0, 0, 100, noTTL)
+		limit, rng := h.DatabaseSize(0).Bytes, rand.New(rand.NewPCG(1, 2))
+		survey := func() {
+			if err := h.SurveyOutlook(0, limit, LeastRecent, rng.Uint64, func() {}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		survey()
+		h.write(func(tx *Tx) { tx.Evict(0, []byte("k0"), 0) })
+		switch change {
+		case "higher limit":
+			limit *= 4
+		case "fewer keys":
+			for i := range 60 {
+				h.del(fmt.Sprint("k", i))
+			}
+		}
+		survey()
+		h.SetRecencyClock(10)
+		h.readAsClient("k99")
+		if o, _ := h.Outlook(0); (o.HitsLostAtHalf > 0) != (change == "none") {
+			t.Errorf("with the change %q, %d hits would be lost", change, o.HitsLostAtHalf)
+		}
+	}
+}
+
+func TestGhostsAreBounded(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	for _, cachedKeys := range []int64{0, 1000, 100_000} {
+		var g ghosts
+		for range 1 << 18 {
+			g.add(ghost{hash: rng.Uint64(), bytes: 1}, cachedKeys, cachedKeys<<20) // the evicted keys are far smaller than the others
+			if len(g.byHash) > maxGhosts || g.order.Len() != len(g.byHash) {
+				t.Fatalf("%d keys have %d ghosts, and a list of %d", cachedKeys, len(g.byHash), g.order.Len())
+			}
+		}
+	}
+}

@@ -21,6 +21,8 @@ type usageTracker struct {
 	hasAges     atomic.Bool // likewise for SetAgesLimit
 	stampsHeads atomic.Bool // an entry of stampsLevel has been applied
 
+	ranksByRecency, ranksByFrequency atomic.Bool // see SetRanking
+
 	counts usageCounts // of a follower
 	shared usageCounts // of the leader
 
@@ -150,7 +152,7 @@ func (ks *Keyspace) SetHistoryLimit(maxBytes int64) (used int64) {
 	return ks.front.HistoryBytes()
 }
 
-// SetAgesLimit is like SetHistoryLimit for the order in which keys leave the front. That takes a quarter of the memory,
+// SetAgesLimit is like SetHistoryLimit for only the time of their last use. That takes a quarter of the memory,
 // and is all that an LRU policy needs.
 func (ks *Keyspace) SetAgesLimit(maxBytes int64) (used int64) {
 	if maxBytes == 0 && !ks.usage.hasAges.Load() {
@@ -159,12 +161,11 @@ func (ks *Keyspace) SetAgesLimit(maxBytes int64) (used int64) {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	ks.usage.hasAges.Store(maxBytes > 0)
-	keys := ks.Stored() + minHistoryKeys
-	room := keys
+	room := ks.Stored() + minHistoryKeys
 	if ks.Ownership().Any(Importing) {
 		room *= importGrowth
 	}
-	ks.front.SetAgesSize(min(maxBytes, room*front.AgeBytesPerKey), keys)
+	ks.front.SetAgesSize(min(maxBytes, room*front.AgeBytesPerKey), ks.Stored())
 	return ks.front.AgesBytes()
 }
 

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
-	"slices"
 
 	"github.com/larder-db/larder/engine/front"
 )
@@ -15,35 +14,35 @@ import (
 
 var errForeignAges = errors.New("the saved ages of keys belong to another keyspace")
 
-// RanksColdKeys reports whether the keyspace remembers the uses of keys that have left memory. It needs no lock.
-func (ks *Keyspace) RanksColdKeys() bool {
-	return ks.usage.hasAges.Load() || ks.usage.hasHistory.Load()
+// SetRanking sets whether any policy evicts keys by their recency, and by their frequency. It needs no lock.
+func (ks *Keyspace) SetRanking(byRecency, byFrequency bool) {
+	ks.usage.ranksByRecency.Store(byRecency)
+	ks.usage.ranksByFrequency.Store(byFrequency)
+}
+
+// RanksByUse reports whether SetRanking has named any order. It needs no lock.
+func (ks *Keyspace) RanksByUse() bool {
+	return ks.usage.ranksByRecency.Load() || ks.usage.ranksByFrequency.Load()
 }
 
 // SavedAges encodes the order in which all keys were used. If that takes more than about maxBytes, it omits the idlest keys. It calls
-// pace every few dozen microseconds. It returns nil if pace returns false, or unless RanksColdKeys.
+// pace every few dozen microseconds. It returns nil if pace returns false, or unless RanksByUse.
 func (ks *Keyspace) SavedAges(maxBytes int64, pace func() bool) []byte {
-	if !ks.RanksColdKeys() {
-		return nil
-	}
-	stats, begun := ks.Stats(), ks.usage.clock.Load()
-	stride := int(min(stats.Entries/hotSampleSize+1, front.Slots/16))
-	var sample []uint32 // idle times
-	if !ks.eachUsedKey(stride, pace, func(_ *front.Loc, use uint32) { sample = append(sample, idleAt(use, begun)) }) {
-		return nil
-	}
-	slices.Sort(sample)
-	var keys int64
-	for _, n := range stats.Keys {
+	keys := int64(minHistoryKeys)
+	for _, n := range ks.Stats().Keys {
 		keys += n
 	}
-	ks.mu.RLock()
-	seed, saved := ks.mu.seed, ks.front.NewSavedUses(maxBytes, float64(len(sample)*stride)/float64(max(keys, 1)))
-	ks.mu.RUnlock()
-	if saved == nil {
+	var agesBytes, historyBytes int64
+	if ks.usage.ranksByRecency.Load() {
+		agesBytes = min(keys*front.AgeBytesPerKey, maxBytes)
+	}
+	if ks.usage.ranksByFrequency.Load() {
+		historyBytes = min(keys*front.HistoryBytesPerKey, maxBytes)
+	}
+	if agesBytes+historyBytes == 0 {
 		return nil
 	}
-	saved.Allocate()
+	seed, saved := ks.Seed(), front.NewSavedUses(agesBytes, historyBytes)
 	rank := ks.usage.evictionRank()
 	for more := true; more; {
 		ks.mu.RLock()
@@ -53,27 +52,21 @@ func (ks *Keyspace) SavedAges(maxBytes int64, pace func() bool) []byte {
 			return nil
 		}
 	}
-	if !ks.eachUsedKey(1, pace, func(l *front.Loc, use uint32) {
-		idle := idleAt(use, begun)
-		moreRecent, _ := slices.BinarySearch(sample, idle)
-		saved.AddResident(l, front.WithFrequency(begun-idle, uint8(use)), float64(moreRecent)/float64(max(len(sample), 1)), rank)
+	if !ks.eachResidentKey(pace, func(l *front.Loc, use uint32) {
+		if !front.IsUnused(use) {
+			saved.AddResident(l, use, ks.usage.clock.Load(), rank)
+		}
 	}) {
 		return nil
 	}
 	return saved.Append(binary.LittleEndian.AppendUint64(nil, seed), ks.usage.clock.Load())
 }
 
-// idleAt is front.Idle for a word that may be up to an hour later than at.
-func idleAt(use, at uint32) uint32 {
-	const hour = 3600
-	return max(front.Idle(use, at+hour), hour) - hour
-}
-
-// eachUsedKey calls visit for the resident keys of every stride-th slot that have been used since they were loaded. The location has
-// only the namespace and the hash. It returns false if pace has stopped the scan.
-func (ks *Keyspace) eachUsedKey(stride int, pace func() bool, visit func(l *front.Loc, use uint32)) bool {
+// eachResidentKey calls visit for the keys in the front, without the lock. The location has only the namespace, the slot and the
+// hash. It returns false if pace has stopped the scan.
+func (ks *Keyspace) eachResidentKey(pace func() bool, visit func(l *front.Loc, use uint32)) bool {
 	unchanged := func(use uint32) uint32 { return use }
-	return ks.eachHot(stride, math.MaxUint32, unchanged, pace, func(part uint32, batch []front.Heat) {
+	return ks.eachHot(1, math.MaxUint32, unchanged, pace, func(part uint32, batch []front.Heat) {
 		if isNodes(part) {
 			return
 		}
@@ -82,16 +75,21 @@ func (ks *Keyspace) eachUsedKey(stride int, pace func() bool, visit func(l *fron
 		l.Space, l.Slot = ks.resolvePartLocked(part)
 		ks.mu.RUnlock()
 		for _, x := range batch {
-			if !front.IsUnused(x.Rank) {
-				l.Hash = x.Hash
-				visit(&l, x.Rank)
-			}
+			l.Hash = x.Hash
+			visit(&l, x.Rank)
 		}
 	})
 }
 
-// AdoptAges ranks the cold keys, and those that have only been loaded, by a result of SavedAges.
-func (ks *Keyspace) AdoptAges(b []byte) error {
+// CanAdoptAges reports whether AdoptAges would cover all keys. If they must all be in memory, the front has no tables for cold keys,
+// so they must have been loaded. It needs no lock.
+func (ks *Keyspace) CanAdoptAges() bool {
+	return ks.usage.hasAges.Load() || ks.usage.hasHistory.Load() || ks.AllWarm()
+}
+
+// AdoptAges ranks keys by a result of SavedAges, except those that have been used repeatedly since they were loaded. That includes
+// keys that appear as new because the replica has written them while it caught up. pace is as for SavedAges.
+func (ks *Keyspace) AdoptAges(b []byte, pace func() bool) error {
 	if len(b) < 8 || binary.LittleEndian.Uint64(b) != ks.Seed() {
 		return errForeignAges
 	}
@@ -99,8 +97,28 @@ func (ks *Keyspace) AdoptAges(b []byte) error {
 	if err != nil {
 		return err
 	}
+	ks.eachResidentKey(pace, func(at *front.Loc, own uint32) {
+		if !front.IsUnused(own) && uint8(own) != front.NewFrequency {
+			return
+		}
+		if use, ok := saved.UseOf(at); ok {
+			ks.restoreUse(at, use)
+		}
+	})
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	ks.front.AdoptUses(saved)
 	return nil
+}
+
+// restoreUse sets the recency word of a key from eachResidentKey, if that is still in the front.
+func (ks *Keyspace) restoreUse(at *front.Loc, use uint32) {
+	ks.mu.RLock()
+	defer ks.mu.RUnlock()
+	if at.Space.Dead() {
+		return
+	}
+	if l := ks.front.At(at.Space, at.Slot, at.Hash); l.Known() {
+		ks.front.Touch(&l, use)
+	}
 }

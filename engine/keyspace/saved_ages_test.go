@@ -13,6 +13,7 @@ import (
 // rankBy turns on the tables for a preference, as a node does.
 func (h *testKeyspace) rankBy(prefer Preference) {
 	h.CountUses(prefer == LeastFrequent, front.LFU{})
+	h.SetRanking(prefer == LeastRecent, prefer == LeastFrequent)
 	if prefer == LeastFrequent {
 		h.SetHistoryLimit(1 << 20)
 	} else {
@@ -34,8 +35,9 @@ func (h *testKeyspace) loadAll() {
 // The oldest keys are in use. The next leader must know that, whether it was a follower or has restarted.
 func TestOrderOfUseSurvives(t *testing.T) {
 	const keys, used = 4000, 1000
+	always := func() bool { return true }
 	for _, prefer := range []Preference{LeastRecent, LeastFrequent} {
-		for _, change := range []string{"failover", "restart", "restart with resident keys", "restart and reload"} {
+		for _, change := range []string{"failover", "restart", "restart with resident keys", "restart and reload", "restart and replay", "restart without overflow"} {
 			t.Run(fmt.Sprint(change, ", preference ", prefer), func(t *testing.T) {
 				leader, follower := open(t, vfs.NewMem()), open(t, vfs.NewMem())
 				for _, h := range []*testKeyspace{leader, follower} {
@@ -68,23 +70,36 @@ func TestOrderOfUseSurvives(t *testing.T) {
 					if change == "restart" {
 						leader.evictAll()
 					}
-					ages := leader.SavedAges(1<<20, func() bool { return true })
+					ages := leader.SavedAges(1<<20, always)
 					next = leader
 					next.reopen()
 					next.SetRecencyClock(1000)
 					next.rankBy(prefer)
-					if err := next.AdoptAges(ages); err != nil {
+					if change == "restart without overflow" {
+						next.SetAgesLimit(0)
+						next.SetHistoryLimit(0)
+						next.loadAll()
+					}
+					if change == "restart and replay" {
+						next.write(func(tx *Tx) {
+							for i := used; i < keys; i++ {
+								tx.Delete(0, fmt.Append(nil, "k", i))
+								tx.Put(0, fmt.Append(nil, "k", i), Entry{Kind: value.String, Value: make([]byte, 300)})
+							}
+						})
+					}
+					if err := next.AdoptAges(ages, always); err != nil {
 						t.Fatal(err)
 					}
 					for _, damaged := range [][]byte{ages[:7], ages[:12], ages[:len(ages)-1], append(ages, 0)} {
-						if next.AdoptAges(damaged) == nil {
+						if next.AdoptAges(damaged, always) == nil {
 							t.Errorf("%d of %d bytes are accepted", len(damaged), len(ages))
 						}
 					}
 				}
 				rule := EvictionRule{prefer, false, 10}
 				var evicted []int
-				if change == "restart and reload" {
+				if change == "restart and reload" || change == "restart without overflow" {
 					next.loadAll()
 					for _, name := range next.chosen(newVictims(next), rule, keys/4) {
 						evicted = append(evicted, numberOf(name))

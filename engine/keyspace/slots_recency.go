@@ -13,13 +13,12 @@ const coldIdle = 30 * 24 * 3600
 type movedRecency struct {
 	idle uint32 // seconds
 	uses uint8  // the access counter
-	age  uint32 // ageResident, ageUnknown, or firstAge plus the result of front.Front.ColdAge
+	age  uint32 // ageResident, or any other value for a cold key
 }
 
 const (
 	ageResident = iota // releases before 0.13.0 send that for cold keys too, with coldIdle
-	ageUnknown
-	firstAge
+	ageCold
 )
 
 // exportRecencyLocked returns the recency of a scanned key of the namespace sp.
@@ -29,12 +28,11 @@ func (ks *Keyspace) exportRecencyLocked(sp *front.Space, r *scannedEntry) movedR
 		return movedRecency{idle: front.Idle(r.use, now), uses: uint8(r.use)}
 	}
 	l := &front.Loc{Space: sp, Slot: r.position.Slot, Hash: r.position.Hash}
-	m := movedRecency{idle: coldIdle, age: ageUnknown}
+	m := movedRecency{idle: coldIdle, age: ageCold}
 	if use, ok := ks.front.PastUse(l); ok {
 		m.idle, m.uses = front.Idle(use, now), uint8(use)
-	}
-	if age, ok := ks.front.ColdAge(l); ok {
-		m.age = firstAge + age
+	} else if at, ok := ks.front.ColdUseTime(l); ok {
+		m.idle = min(now-min(at, now), coldIdle)
 	}
 	return m
 }
@@ -49,11 +47,8 @@ func (ks *Keyspace) importRecencyLocked(l *front.Loc, m movedRecency) (use uint3
 	if m.age == ageResident {
 		return use
 	}
-	if m.age >= firstAge {
-		f.SetColdAge(l, m.age-firstAge)
-	}
 	if m.idle != coldIdle {
-		f.SetPastUse(l, use, ks.usage.evictionRank())
+		f.TouchCold(l, use, ks.usage.evictionRank())
 	}
 	return front.Unused(now - coldIdle) // it leaves memory before the target's own keys
 }

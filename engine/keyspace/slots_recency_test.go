@@ -57,7 +57,7 @@ func TestMovedKeysKeepTheEvictionOrder(t *testing.T) {
 
 // Releases before 0.13.0 truncate the field that has the age to 32 bits.
 func TestAgeLeavesTheIdleTimeReadable(t *testing.T) {
-	s := slotRecord{kind: recordKey, key: []byte("k"), recency: movedRecency{idle: coldIdle, uses: 7, age: firstAge + 59}}
+	s := slotRecord{kind: recordKey, key: []byte("k"), recency: movedRecency{idle: coldIdle, uses: 7, age: ageCold}}
 	r := recordReader{s.append(nil)[2:], true}
 	if _, idle, uses := r.bytes(), uint32(r.number()), r.byte(); idle != coldIdle || uses != 7 {
 		t.Errorf("an earlier release reads the idle time %d and the counter %d, want %d and 7", idle, uses, coldIdle)

@@ -66,15 +66,16 @@ func (p *Policy) Settings(db int) metadata.DatabaseConfig {
 // RanksColdKeysBy reports whether cold keys are evicted by the given preference. Their recency or frequency must then be
 // remembered when they leave memory.
 func (p *Policy) RanksColdKeysBy(prefer keyspace.Preference) bool {
-	return !p.AllInMemory && p.ranksBy(prefer)
+	return !p.AllInMemory && p.RanksBy(prefer)
 }
 
 // RanksByUse reports whether reads affect which keys are evicted.
 func (p *Policy) RanksByUse() bool {
-	return p.ranksBy(keyspace.LeastRecent) || p.ranksBy(keyspace.LeastFrequent)
+	return p.RanksBy(keyspace.LeastRecent) || p.RanksBy(keyspace.LeastFrequent)
 }
 
-func (p *Policy) ranksBy(prefer keyspace.Preference) bool {
+// RanksBy reports whether any keys are evicted by the given preference.
+func (p *Policy) RanksBy(prefer keyspace.Preference) bool {
 	return p.Evicts && (p.evictsByDefault && p.rule.Prefer == prefer ||
 		slices.ContainsFunc(p.databases, func(c metadata.DatabaseConfig) bool {
 			d := p.database(c.DB)

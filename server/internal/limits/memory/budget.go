@@ -29,6 +29,7 @@ func (sh *Shard) applyShare(p *eviction.Policy, share int64) int64 {
 		Locations:    st.SetLocationLimit(limits.Locations),
 	}
 	sh.coldUsed.Store(&cold.Used)
+	keys.SetRanking(p.RanksBy(keyspace.LeastRecent), p.RanksBy(keyspace.LeastFrequent))
 	_, front := governor.DivideShare(share, cold)
 	keys.SetBudget(front)
 	return cold.Used.Total()

@@ -40,11 +40,11 @@ type agesState struct {
 // saveAges saves the ages unless nothing has changed. It gives up if more returns false.
 func (sh *Shard) saveAges(shards int, more func() bool) {
 	keys, now, path := sh.Engine.Keys(), sh.currentVersion(), sh.path+agesSuffix
-	if now == sh.ages.lastSaved || keys.RanksColdKeys() && !sh.ages.isLoaded.Load() {
+	if now == sh.ages.lastSaved || keys.RanksByUse() && !sh.ages.isLoaded.Load() {
 		return
 	}
 	var err error
-	if !keys.RanksColdKeys() {
+	if !keys.RanksByUse() {
 		err = os.RemoveAll(path)
 	} else if ages := keys.SavedAges(maxAgesBytes/int64(max(shards, 1)), more); ages != nil {
 		err = config.ReplaceFile(path, string(sealFile(agesMagic, ages)))
@@ -59,23 +59,32 @@ func (sh *Shard) saveAges(shards int, more func() bool) {
 }
 
 // loadAges adopts the ages from before the restart.
-func (sh *Shard) loadAges(context.Context) {
+func (sh *Shard) loadAges(ctx context.Context) {
 	defer sh.ages.isLoaded.Store(true)
 	file, err := readHotFile(sh.path + agesSuffix)
 	if err == nil && file != nil {
-		err = sh.adoptAges(file)
+		err = sh.adoptAges(ctx, file)
 	}
 	if err != nil {
 		sh.log.Warn("cannot load the ages of keys from before the restart", "shard", sh.ID, "error", err)
 	}
 }
 
-func (sh *Shard) adoptAges(file []byte) error {
+func (sh *Shard) adoptAges(ctx context.Context, file []byte) error {
 	ages, err := unsealFile(agesMagic, file)
 	if err != nil {
 		return err
 	}
-	return sh.Engine.Keys().AdoptAges(ages)
+	return sh.Engine.Keys().AdoptAges(ages, sh.pacer(ctx))
+}
+
+// pacer returns a function that paces the work on the ages, and reports whether it should continue.
+func (sh *Shard) pacer(ctx context.Context) func() bool {
+	pace := sh.node.NewTask(work.HotKeys).Step
+	return func() bool {
+		pace()
+		return ctx.Err() == nil && sh.Ctx.Err() == nil
+	}
 }
 
 // pollAges starts to load the saved ages once the policy needs them, and then to fetch the leader's if this follower lacks them.
@@ -83,7 +92,8 @@ func (sh *Shard) pollAges() {
 	a, keys := &sh.ages, sh.Engine.Keys()
 	front := keys.Anew() + 1
 	switch {
-	case a.knownFor.Load() == front || !keys.RanksColdKeys() || int64(process.Uptime()) < a.retryAt.Load():
+	case a.knownFor.Load() == front || !keys.RanksByUse() || int64(process.Uptime()) < a.retryAt.Load():
+	case !keys.CanAdoptAges():
 	case !a.isLoaded.Load():
 		sh.Start(&a.job, sh.loadAges)
 	case sh.Group.CanRead():
@@ -94,7 +104,8 @@ func (sh *Shard) pollAges() {
 			file, err := sh.fetchHotFile(ctx, control.HotQuery{Ages: true})
 			if err == nil {
 				a.knownFor.Store(front) // a leader of 0.14.0 would send its list of hot keys again
-				err = sh.adoptAges(file)
+				a.retryAt.Store(0)      // a snapshot may follow
+				err = sh.adoptAges(ctx, file)
 			}
 			if err != nil {
 				sh.log.Debug("cannot fetch the leader's ages of keys", "shard", sh.ID, "error", err)
@@ -108,11 +119,7 @@ func (sh *Shard) openAges(ctx context.Context, shards int) (control.Snapshot, er
 	if !sh.ages.isLoaded.Load() {
 		return nil, errAgesUnknown
 	}
-	pace := sh.node.NewTask(work.HotKeys).Step
-	ages := sh.Engine.Keys().SavedAges(maxAgesBytes/int64(max(shards, 1)), func() bool {
-		pace()
-		return ctx.Err() == nil && sh.Ctx.Err() == nil
-	})
+	ages := sh.Engine.Keys().SavedAges(maxAgesBytes/int64(max(shards, 1)), sh.pacer(ctx))
 	if ages == nil {
 		return nil, errAgesUnknown
 	}

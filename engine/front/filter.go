@@ -14,6 +14,9 @@ const (
 	// FilterBytesPerKey is the size of a new filter. It has one false positive in a thousand, and three in a hundred
 	// after the number of keys has doubled.
 	FilterBytesPerKey = 2
+	// turnoverBytesPerKey is the size of a filter that replaces one whose keys have been replaced, as in a full cache. It has one false
+	// positive in a thousand after all keys have been replaced once more.
+	turnoverBytesPerKey = 4
 
 	// minFilterBytesPerKey is the size of the smallest filter, which has three false positives in ten. If the limit is
 	// lower, only some pages have one.
@@ -68,6 +71,9 @@ type pageFilter struct {
 	queued  bool        // the page is in filters.queue, or is being built
 }
 
+// hasTurnedOver reports whether about as many keys have been both added and deleted since the last build as the page has.
+func (p *pageFilter) hasTurnedOver(keys int64) bool { return p.current != nil && p.changes > 2*keys }
+
 // filters is the state that the filters of a front share.
 type filters struct {
 	limit int64 // bytes
@@ -119,7 +125,11 @@ func (f *Front) noteWastedLookup(l *Loc) {
 	page := l.Slot / pageSlots
 	p, keys := &l.Space.filters[page], l.Space.sums[page]
 	p.wasted++
-	if p.queued || p.wasted < max(keys/keysPerLookup, minWastedLookups) || p.current != nil && p.changes <= keys/8 {
+	scanCost := keys / keysPerLookup
+	if p.hasTurnedOver(keys) { // false positives will only become more frequent
+		scanCost /= 4
+	}
+	if p.queued || p.wasted < max(scanCost, minWastedLookups) || p.current != nil && p.changes <= keys/8 {
 		return
 	}
 	p.queued = true
@@ -163,15 +173,18 @@ func (f *Front) BeginFilterBuild() (b FilterBuild, ok bool) {
 			allKeys += sp.keys()
 		}
 	}
-	bytesPerKey := min(float64(f.filters.limit)/float64(allKeys+1), FilterBytesPerKey)
-	scarce := bytesPerKey < minFilterBytesPerKey
-	bytesPerKey = max(bytesPerKey, minFilterBytesPerKey)
+	roomPerKey := float64(f.filters.limit) / float64(allKeys+1)
+	scarce := roomPerKey < minFilterBytesPerKey
 	for len(f.filters.queue) > 0 {
 		b, f.filters.queue[0] = f.filters.queue[0], FilterBuild{}
 		f.filters.queue = f.filters.queue[1:]
-		p := b.filter()
+		p, keys := b.filter(), b.Space.sums[b.From/pageSlots]
+		bytesPerKey := min(max(roomPerKey, minFilterBytesPerKey), FilterBytesPerKey)
+		if p.hasTurnedOver(keys) && roomPerKey >= 4*turnoverBytesPerKey { // the front needs the memory more, if it is short
+			bytesPerKey = turnoverBytesPerKey
+		}
 		p.wasted, p.changes = 0, 0
-		blocks := int64(bytesPerKey*float64(b.Space.sums[b.From/pageSlots]))/filterBlockSize + 1
+		blocks := int64(bytesPerKey*float64(keys))/filterBlockSize + 1
 		if b.Space.dead || scarce && f.filters.bytes+(blocks-int64(len(p.current)))*filterBlockSize > f.filters.limit {
 			p.queued = false
 			continue

@@ -36,6 +36,36 @@ type NodeSizes struct {
 	PlainClients bool   `json:"plain_clients,omitempty"` // the node has cluster-enabled no
 
 	Combined []metadata.DatabaseSet `json:"combined,omitempty"` // see CombinedDatabases
+
+	// These answer SizesRequest.DatabaseStats.
+	Policy         string                 `json:"policy,omitempty"` // maxmemory-policy
+	DatabaseCounts map[int]DatabaseCounts `json:"database_counts,omitempty"`
+}
+
+// DatabaseCounts has a node's statistics on a database.
+type DatabaseCounts struct {
+	Hits        int64 `json:"hits,omitempty"`
+	Misses      int64 `json:"misses,omitempty"`
+	EvictedKeys int64 `json:"evicted_keys,omitempty"`
+
+	Predicts           bool  `json:"predicts,omitempty"` // the node estimates the following
+	HitsLostAtHalf     int64 `json:"hits_lost_at_half,omitempty"`
+	HitsGainedAtDouble int64 `json:"hits_gained_at_double,omitempty"`
+}
+
+// Plus returns the sum of the counts of two nodes.
+func (c DatabaseCounts) Plus(o DatabaseCounts) DatabaseCounts {
+	return DatabaseCounts{
+		Hits: c.Hits + o.Hits, Misses: c.Misses + o.Misses, EvictedKeys: c.EvictedKeys + o.EvictedKeys, Predicts: c.Predicts || o.Predicts,
+		HitsLostAtHalf: c.HitsLostAtHalf + o.HitsLostAtHalf, HitsGainedAtDouble: c.HitsGainedAtDouble + o.HitsGainedAtDouble,
+	}
+}
+
+// DatabaseSize is the size of a database in one replica, before compression.
+type DatabaseSize struct {
+	Keys      int64 `json:"keys"`
+	Bytes     int64 `json:"bytes"`
+	Estimated bool  `json:"estimated,omitempty"`
 }
 
 // ReplicaSize is a node's report on the data of one replica.
@@ -53,6 +83,8 @@ type ReplicaSize struct {
 
 	// DatabaseWeights is proportional to the sizes of the databases. It is absent if only database 0 has keys.
 	DatabaseWeights map[int]int64 `json:"database_weights,omitempty"`
+
+	DatabaseSizes map[int]DatabaseSize `json:"database_sizes,omitempty"` // see SizesRequest.DatabaseStats
 
 	Limited     LimitedDatabases `json:"limited,omitzero"`
 	SlotWeights map[uint16]int64 `json:"slot_weights,omitempty"` // see SizesRequest; proportional to the slots' sizes
@@ -73,6 +105,8 @@ type SizesRequest struct {
 	SlotLoads int `json:"slot_loads,omitempty"`
 	// Databases restricts the weights and the loads of slots, unless it is empty.
 	Databases metadata.DatabaseSet `json:"databases,omitzero"`
+	// DatabaseStats asks for the sizes and the statistics of the databases in use.
+	DatabaseStats bool `json:"database_stats,omitempty"`
 	// Archive lists shards that are about to be removed. Their leaders first archive their logs, or try to for a short time.
 	Archive []uint32 `json:"archive,omitempty"`
 	// Limited has the latest reports of all shards. Only the meta group's leader sends it.

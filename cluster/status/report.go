@@ -23,6 +23,7 @@ type Report struct {
 	Imbalance         plan.Imbalance       `json:"imbalance" doc:"Load of the fullest node, relative to a fair share"`
 	Nodes             []NodeReport         `json:"nodes"`
 	Groups            []GroupReport        `json:"groups" doc:"The meta group, which has number 0, and the shards"`
+	Databases         []DatabaseReport     `json:"databases,omitempty" doc:"The databases that have keys, settings or traffic"`
 	Moves             []MoveReport         `json:"moves"`
 	Migrations        []MigrationReport    `json:"migrations"`
 	Placements        []metadata.Placement `json:"placements,omitempty" doc:"The slot maps of all databases; absent if they have the same, which the groups show"`

@@ -42,13 +42,13 @@ type ReshardReport struct {
 // SizesRequestFor returns the request for the sizes that a Report needs.
 func SizesRequestFor(d *metadata.Cluster) plan.SizesRequest {
 	if d.Reshard != nil {
-		return plan.SizesRequest{SlotWeights: true, SlotLoads: 1, Databases: d.Reshard.Databases}
+		return plan.SizesRequest{SlotWeights: true, SlotLoads: 1, Databases: d.Reshard.Databases, DatabaseStats: true}
 	}
 	databases, _ := d.SpreadDatabases()
-	return plan.SizesRequest{SlotLoads: 1, Databases: databases}
+	return plan.SizesRequest{SlotLoads: 1, Databases: databases, DatabaseStats: true}
 }
 
-// AddSizes completes a report with the sizes of nodes and shards, the progress of the reshard, and warnings about room.
+// AddSizes completes a report with the sizes of nodes, shards and databases, the progress of the reshard, and warnings about room.
 func (r *Report) AddSizes(d *metadata.Cluster, sizes *plan.SizeTable, p *plan.Planner, now time.Time) {
 	room := plan.NewRoom(d, sizes, false)
 	for i := range r.Nodes {
@@ -61,6 +61,7 @@ func (r *Report) AddSizes(d *metadata.Cluster, sizes *plan.SizeTable, p *plan.Pl
 			r.Groups[i].Load = &ShardLoad{s.Keys, s.Disk, s.Requests}
 		}
 	}
+	r.Databases = reportDatabases(d, sizes)
 	if d.Reshard != nil {
 		r.Reshard = r.reportReshard(d, sizes, now)
 	}

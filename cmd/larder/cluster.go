@@ -275,7 +275,7 @@ func printReport(w io.Writer, r *status.Report) error {
 		}
 		p("%s\t%s\t%s\t%s\n", name, slots, term, formatReplicas(g.Replicas))
 	}
-	p("%s%s", formatPlacements(r.Placements), formatLoads(r.Groups))
+	p("%s%s%s", formatPlacements(r.Placements), formatLoads(r.Groups), formatDatabases(r.Databases))
 	for _, g := range r.Groups {
 		for _, v := range g.Replicas {
 			if v.Damage != "" {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/cluster/control"
 	"github.com/larder-db/larder/cluster/metadata"
+	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/limits/eviction"
@@ -65,6 +66,22 @@ func (sh *Shard) FeedNeighbors() [][]uint32 { return sh.eviction.FeedNeighbors()
 
 // Outlook calls eviction.Evictor.Outlook.
 func (n *Node) Outlook(db int) (keyspace.Outlook, bool) { return n.evictor.Outlook(db) }
+
+// databaseCounts returns the statistics of the databases that have any.
+func (n *Node) databaseCounts() map[int]plan.DatabaseCounts {
+	counts := map[int]plan.DatabaseCounts{}
+	hits, misses := n.Serving().Lookups()
+	for db := range keyspace.Databases {
+		c := plan.DatabaseCounts{Hits: int64(hits[db]), Misses: int64(misses[db]), EvictedKeys: n.EvictedIn[db].Load()}
+		if c == (plan.DatabaseCounts{}) {
+			continue
+		}
+		o, predicts := n.Outlook(db)
+		c.Predicts, c.HitsLostAtHalf, c.HitsGainedAtDouble = predicts, o.HitsLostAtHalf, o.HitsGainedAtDouble
+		counts[db] = c
+	}
+	return counts
+}
 
 // evictionHost implements eviction.Node and eviction.SettingsNode, which document its methods.
 type evictionHost struct{ *Node }

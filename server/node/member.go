@@ -287,6 +287,9 @@ func (m *Member) reportSizes(ctx context.Context, q plan.SizesRequest) (plan.Nod
 	s.Node, s.Unfit = metadata.NodeID(m.ID.Node), h.Disk != "healthy" || h.Fitness == plan.UnfitStopping
 	s.PlainClients, s.Refuses = !m.node.Clustered, m.node.exhaustedLimit()
 	s.Combined = m.node.Combined.Groups()
+	if q.DatabaseStats {
+		s.Policy, s.DatabaseCounts = m.node.config.Load().MaxMemoryPolicy.String(), m.node.databaseCounts()
+	}
 	s.Archives = m.node.services.backups.ArchivesLogs()
 	for _, id := range m.node.archiveReleasedShards(ctx, q.Archive) {
 		r := s.Replicas[id]

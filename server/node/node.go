@@ -372,6 +372,8 @@ type Sessions interface {
 	Tables() []tables.Table
 	// NeedsAllReads reports whether every read must reach the leader's sessions.
 	NeedsAllReads() bool
+	// Lookups returns the hits and the misses of each database.
+	Lookups() (hits, misses [keyspace.Databases]uint64)
 	// Traffic counts the requests that depend on the placement of databases.
 	Traffic(q control.TrafficRequest) (control.NodeTraffic, error)
 }
@@ -396,6 +398,8 @@ func (noSessions) RoutingChanged()         {}
 func (noSessions) ConnectionMemory() int64 { return 0 }
 func (noSessions) Tables() []tables.Table  { return nil }
 func (noSessions) NeedsAllReads() bool     { return false }
+
+func (noSessions) Lookups() (hits, misses [keyspace.Databases]uint64) { return hits, misses }
 
 func (noSessions) AwaitBatches(context.Context, *Shard) error { return nil }
 

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/observe/hotkeys"
 	"github.com/larder-db/larder/server/internal/observe/stats"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -30,6 +31,14 @@ func (o *observedStats) close() {
 
 // ObservedTotals is like Totals, but returns the last result instead of waiting for a busy shard.
 func (h *Host) ObservedTotals() stats.Totals { return h.observed.totals.Get() }
+
+// Lookups implements node.Sessions.
+func (d nodeSessions) Lookups() (hits, misses [keyspace.Databases]uint64) {
+	for db, n := range d[0].host.ObservedTotals().Lookups {
+		hits[db], misses[db] = n.Hits, n.Misses
+	}
+	return hits, misses
+}
 
 // ObservedHotKeys returns the last window of key counts of each loop, without waiting for a busy shard.
 func (h *Host) ObservedHotKeys() []hotkeys.Window { return h.observed.hotKeys.Get() }

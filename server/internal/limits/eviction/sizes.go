@@ -85,13 +85,18 @@ func (sh *Shard) measure(p *Policy, q plan.SizesRequest) plan.ReplicaSize {
 	r.Leads = r.Current && sh.Group.CanRead()
 	var data int64
 	measured := true
-	weights := map[int]int64{}
+	weights, sizes := map[int]int64{}, map[int]plan.DatabaseSize{}
 	for db, s := range keys.DatabaseSizes() {
 		data, measured = data+s.Bytes, measured && s.Accuracy != front.Unmeasured
-		r.Keys += int64(float64(s.Keys)*s.Owned + 0.5)
+		owned := int64(float64(s.Keys)*s.Owned + 0.5)
+		r.Keys += owned
 		if s.Keys > 0 {
 			r.LastDatabase, weights[db] = db, max(s.Bytes, s.Keys) // the bytes may not be measured yet
+			sizes[db] = plan.DatabaseSize{Keys: owned, Bytes: int64(float64(s.Bytes) * s.Owned), Estimated: s.Accuracy != front.Counted}
 		}
+	}
+	if q.DatabaseStats {
+		r.DatabaseSizes = sizes
 	}
 	if r.LastDatabase > 0 {
 		r.DatabaseWeights = weights

@@ -103,6 +103,7 @@ var differences = map[string]commandNote{
 	"compact":                  {"", "[Larder only](disk-space.md#reclaim-disk-space)"},
 	"config|set":               {"", "`port`, `bind`, `tls-port` and `dir` require a restart"},
 	"db.config":                {"", "[Larder only](databases.md)"},
+	"db.prefixes":              {"", "[Larder only](databases.md#what-takes-the-space)"},
 	"dbsize":                   {"cluster", "in cluster mode, covers the shards that the node leads"},
 	"debug":                    {"memory", "has different subcommands; see `DEBUG HELP`"},
 	"commandlog":               {"", "from Valkey"},

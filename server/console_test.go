@@ -514,11 +514,11 @@ func TestConsoleScansStayOutOfTheSlowLog(t *testing.T) {
 	t.Parallel()
 	ts, b := startWithConsole(t, "slowlog-log-slower-than 0")
 	b.logIn("default", "")
-	b.wants(http.StatusOK, "replies", "POST", "/console/api/run", `{"commands":[["SCAN","0"],["RANDOMKEY"],["MEMORY","USAGE","k"],["KEYS","typed"]]}`)
+	b.wants(http.StatusOK, "replies", "POST", "/console/api/run", `{"commands":[["SCAN","0"],["DB.PREFIXES"],["MEMORY","USAGE","k"],["KEYS","typed"]]}`)
 	c := ts.dial()
 	c.Do("SCAN", "0", "MATCH", "application")
 	log := c.Do("SLOWLOG", "GET", "-1")
-	if strings.Count(log, "SCAN") != 1 || strings.Contains(log, "RANDOMKEY") || strings.Contains(log, "USAGE") || !strings.Contains(log, "typed") {
+	if strings.Count(log, "SCAN") != 1 || strings.Contains(log, "PREFIXES") || strings.Contains(log, "USAGE") || !strings.Contains(log, "typed") {
 		t.Errorf("the slow log is %q; want the application's SCAN, and of the console's commands only KEYS", log)
 	}
 }

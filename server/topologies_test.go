@@ -60,6 +60,8 @@ var topologyPipelines = []struct {
 }{
 	{commands: `SET a 1; INCR a; GET a; SET b x; INCR b; GET; LPUSH a 1; RENAME a {a}2; MGET a {a}2; RPUSH c 1; BLPOP c 0; BLPOP c 0.001`},
 	{commands: `DBSIZE; RANDOMKEY; KEYS *; SET b 1; RANDOMKEY; SET a 1; SET c 1; DBSIZE; KEYS c; SCAN x; SCAN 0 COUNT 0; FLUSHDB x; FLUSHDB; DBSIZE`},
+	// The shards of this cluster mode are not in the metadata, from which a coordinator takes them.
+	{acrossSlots: true, commands: `DB.PREFIXES; SET x:{a} 1 EX 100; SET x:{b} 1; SET y:z:{c} 1; DB.PREFIXES DEPTH 2; DB.PREFIXES DEPTH 0; DB.PREFIXES SAMPLES`},
 	{commands: `SCRIPT LOAD "return 1"; EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 1 a; SCRIPT EXISTS x; SCRIPT KILL; SCRIPT FLUSH
 		EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 1 b; PUBLISH news 1`},
 	{commands: `FUNCTION LOAD "#!lua name=l\nredis.register_function('f', function() return 7 end)"; FCALL f 1 a; FCALL f 1 b; FCALL f 1 c

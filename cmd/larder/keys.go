@@ -1,19 +1,14 @@
 package main
 
 import (
-	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"math"
 	"os"
-	"slices"
-	"strings"
 	"text/tabwriter"
 
 	"github.com/larder-db/larder/cmd/internal/transfer"
+	"github.com/larder-db/larder/engine/keyspace"
 )
 
 type keysCmd struct {
@@ -21,8 +16,8 @@ type keysCmd struct {
 	DB        int    `name:"db" help:"The database." default:"0"`
 	Separator string `help:"The text between the parts of a key's name." default:":"`
 	Depth     int    `help:"The number of parts in a prefix." default:"1"`
-	Samples   int    `help:"The number of random keys to inspect. A smaller database is inspected completely." default:"10000"`
-	JSON      bool   `name:"json" help:"Print all prefixes as JSON."`
+	Samples   int    `help:"The number of random keys to inspect in each shard. By default, as many as reading a small part of the data yields."`
+	JSON      bool   `name:"json" help:"Print JSON, with up to 1,000 prefixes."`
 	clientFlags
 }
 
@@ -31,8 +26,9 @@ const maxPrintedPrefixes = 30
 
 // keysReport is the result of larder keys.
 type keysReport struct {
-	Estimated bool          `json:"estimated"` // the numbers come from a sample
-	Prefixes  []prefixUsage `json:"prefixes"`  // the largest first
+	Estimated    bool          `json:"estimated"`    // the numbers come from a sample
+	Prefixes     []prefixUsage `json:"prefixes"`     // the largest first
+	Unattributed float64       `json:"unattributed"` // bytes that belong to none of them
 }
 
 // prefixUsage describes the keys with one prefix.
@@ -45,9 +41,6 @@ type prefixUsage struct {
 }
 
 func (c *keysCmd) Run() error {
-	if c.Separator == "" || c.Depth < 1 || c.Samples < 1 {
-		return errors.New("--separator must not be empty, and --depth and --samples must be at least 1")
-	}
 	report, err := c.inspect()
 	switch {
 	case err != nil:
@@ -64,43 +57,21 @@ func (c *keysCmd) inspect() (*keysReport, error) {
 	if err != nil {
 		return nil, err
 	}
-	byPrefix, total := map[string]prefixUsage{}, 0.0
-	isComplete, err := transfer.SampleKeys(&dialer, c.Addr, c.DB, c.Samples, func(k transfer.SampledKey) {
-		prefix := prefixOf(k.Name, c.Separator, c.Depth)
-		u := byPrefix[prefix]
-		u.Keys += k.Weight
-		u.Bytes += k.Weight * float64(k.Bytes)
-		if !k.HasTTL {
-			u.WithoutTTL += k.Weight
-		}
-		byPrefix[prefix] = u
-		total += k.Weight * float64(k.Bytes)
-	})
+	p, err := transfer.Prefixes(&dialer, c.Addr, c.DB, keyspace.PrefixQuery{Separator: c.Separator, Depth: c.Depth, Samples: c.Samples})
 	if err != nil {
 		return nil, err
 	}
-	report := &keysReport{Estimated: !isComplete, Prefixes: []prefixUsage{}}
-	for _, prefix := range slices.Sorted(maps.Keys(byPrefix)) {
-		u := byPrefix[prefix]
+	total := p.Unattributed
+	for _, u := range p.List {
+		total += u.Bytes
+	}
+	report := &keysReport{Estimated: p.Estimated, Prefixes: []prefixUsage{}, Unattributed: p.Unattributed}
+	for _, u := range p.List {
 		report.Prefixes = append(report.Prefixes, prefixUsage{
-			Prefix: prefix, Keys: math.Round(u.Keys), Bytes: math.Round(u.Bytes), Share: u.Bytes / total, WithoutTTL: u.WithoutTTL / u.Keys,
+			Prefix: u.Prefix, Keys: u.Keys, Bytes: u.Bytes, Share: u.Bytes / max(total, 1), WithoutTTL: u.WithoutTTL / max(u.Keys, 1),
 		})
 	}
-	slices.SortStableFunc(report.Prefixes, func(a, b prefixUsage) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	return report, nil
-}
-
-// prefixOf returns a name up to and including its depth-th separator, or its last one if it has fewer.
-func prefixOf(name, separator string, depth int) string {
-	end := 0
-	for range depth {
-		i := strings.Index(name[end:], separator)
-		if i < 0 {
-			break
-		}
-		end += i + len(separator)
-	}
-	return name[:end]
 }
 
 func (r *keysReport) print(to io.Writer) error {
@@ -118,10 +89,13 @@ func (r *keysReport) print(to io.Writer) error {
 		fmt.Fprintf(w, "%s\t%.0f\t%s\t%.1f %%\t%.0f %%\n", name, u.Keys, formatSize(int64(u.Bytes)), 100*u.Share, 100*u.WithoutTTL)
 	}
 	if omitted := len(r.Prefixes) - maxPrintedPrefixes; omitted > 0 {
-		fmt.Fprintf(w, "Smaller prefixes: %d. --json prints all.\n", omitted)
+		fmt.Fprintf(w, "Smaller prefixes: %d. --json prints them.\n", omitted)
+	}
+	if r.Unattributed > 0 {
+		fmt.Fprintf(w, "%s more are in rare keys that the sample has missed, or in still smaller prefixes.\n", formatSize(int64(r.Unattributed)))
 	}
 	if r.Estimated {
-		fmt.Fprintln(w, "These are estimates. A sample can miss a few very large keys: compare with the bytes in INFO dbstats, or raise --samples.")
+		fmt.Fprintln(w, "These are estimates. --samples inspects more keys.")
 	}
 	return w.Flush()
 }

@@ -11,20 +11,6 @@ import (
 	"github.com/larder-db/larder/lardertest"
 )
 
-func TestPrefixOf(t *testing.T) {
-	for _, c := range []struct {
-		name, separator string
-		depth           int
-		want            string
-	}{
-		{"a:b:c", ":", 1, "a:"}, {"a:b:c", ":", 2, "a:b:"}, {"a:b:c", ":", 5, "a:b:"}, {"abc", ":", 1, ""}, {"a::b:c", "::", 2, "a::"},
-	} {
-		if got := prefixOf(c.name, c.separator, c.depth); got != c.want {
-			t.Errorf("%+v: got %q", c, got)
-		}
-	}
-}
-
 func TestKeysShowsTheSharesOfPrefixes(t *testing.T) {
 	s := lardertest.Start(t)
 	conn, err := net.Dial("tcp", s.Addr())
@@ -52,5 +38,8 @@ func TestKeysShowsTheSharesOfPrefixes(t *testing.T) {
 		if err := report.print(&out); err != nil || !strings.Contains(out.String(), fmt.Sprintf(`"user/"  %.0f `, users.Keys)) {
 			t.Errorf("the table is %q, with the error %v", out.String(), err)
 		}
+	}
+	if stats := c.Do("INFO", "stats"); !strings.Contains(stats, "keyspace_hits:0\r") {
+		t.Errorf("the inspection has counted as hits: %s", stats)
 	}
 }

@@ -142,13 +142,35 @@ func TestMemoryByPrefix(t *testing.T) {
 	if got := ask[[]string](b, rows); len(got) != 3 || got[0] != "2 <b>page</b>:" || !slices.Contains(got, "1 account:") || !slices.Contains(got, "1 none") {
 		t.Errorf("the prefixes are %q", got)
 	}
+	b.fill("Depth", "2")
+	sample()
+	b.sees("<b>page</b>:2:")
+	b.fill("Depth", "1")
 	s.do(sessions(12345)...)
 	sample()
-	b.sees("Estimated from a sample: 2 000 of 12 352 keys, picked at random.")
+	b.sees("Estimated from a sample.")
 	if got := ask[[]string](b, rows); !strings.HasSuffix(got[0], " session:") {
 		t.Errorf("the prefixes are %q", got)
 	}
 	b.picture("sample")
+}
+
+// A cache of twice the size would have had every key that this one has missed.
+func TestMemoryShowsTheHitRatioAtOtherSizes(t *testing.T) {
+	longBrowserTest(t)
+	s := start(t, "--db-config", "0 maxbytes 100kb policy allkeys-lru")
+	var writes, reads [][]string
+	for i := range 150 {
+		writes = append(writes, []string{"SET", fmt.Sprint("page:", i), strings.Repeat("x", 1000)})
+		reads = append(reads, []string{"EXISTS", fmt.Sprint("page:", i)})
+	}
+	s.do(writes...)
+	b := open(t, s, "memory", 1200)
+	const cells = `[...document.querySelectorAll("[aria-label='Hit ratio by size'] tbody td")].map(c => c.textContent)`
+	b.until(`parseFloat(` + cells + `[4]) > 45`)
+	s.do(reads...)
+	b.until(cells + `[3] === "100.0\u00a0%" && parseFloat(` + cells + `[2]) < 70`)
+	b.picture("sizes")
 }
 
 // TestMemoryByPrefixCountsLargeKeys: one list holds half of this database's memory, and as much again is in another database.
@@ -165,7 +187,7 @@ func TestMemoryByPrefixCountsLargeKeys(t *testing.T) {
 	}
 	s.do(commands...)
 	b := open(t, s, "memory", 1200)
-	b.sees("1 collection measured one by one.")
+	b.sees("Estimated from a sample.")
 	shares := ask[map[string]float64](b, `Object.fromEntries([...document.querySelectorAll("[aria-label='Memory by prefix'] tbody tr")]
 		.map(r => [r.cells[3].textContent.split(":")[0], parseFloat(r.cells[1].textContent)]))`)
 	for name, want := range map[string]float64{"queue": 50, "page": 50, "Unattributed": 0} {

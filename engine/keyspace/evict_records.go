@@ -19,6 +19,8 @@ type storedRecord struct {
 	kind      value.Kind
 	expire    int64
 	bytes     int64 // the memory that it would occupy in the front
+	padding   int64 // the part of bytes that does not count towards the size of its database
+	isLarge   bool  // it has nodes
 	limiter   bool  // it is a rate limiter, as far as its head shows
 	protected bool  // see readForEviction
 	partial   bool  // bytes lacks the nodes of a large collection, whose root is in a value file; see addNodeBytes
@@ -94,6 +96,11 @@ func (r *runReader) addUnsaved(ks *Keyspace, db int, from store.Position, maxKey
 func (r *storedRecord) describe(it front.Item) {
 	r.kind, r.expire, r.limiter = it.Kind, it.Expire, isLimiter(&it)
 	r.bytes, r.partial = front.EntryBytes(len(r.key), len(it.Value), it.Expire)+nodeBytes(it), false
+	r.padding, r.isLarge = paddingOf(len(r.key), len(it.Value), it.Expire), it.Enc == value.Large
+}
+
+func paddingOf(key, val int, expire int64) int64 {
+	return front.EntryBytes(key, val, expire) - front.DataBytes(key, val, expire)
 }
 
 // refreshRecordLocked updates a record with the changes that the front has, and returns the key's location there.
@@ -131,10 +138,11 @@ func (r *runReader) add(p store.Position, key []byte, head store.Head) error {
 	}
 	record := storedRecord{key: r.clone(key), position: p, kind: it.Kind, expire: it.Expire, limiter: isLimiter(&it)}
 	record.bytes = front.EntryBytes(len(key), valueSize, it.Expire)
-	if it.Enc == value.Large && head.Complete() {
+	record.padding, record.isLarge = paddingOf(len(key), valueSize, it.Expire), it.Enc == value.Large
+	if record.isLarge && head.Complete() {
 		record.bytes += storedNodeBytes(head.Bytes)
 	} else {
-		record.partial = it.Enc == value.Large
+		record.partial = record.isLarge
 	}
 	record.head = head
 	record.head.Bytes = r.clone(head.Bytes[:min(len(head.Bytes), maxKeptHead)])

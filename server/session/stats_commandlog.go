@@ -14,7 +14,7 @@ import (
 
 // consoleScans are the commands with which the console browses keys and polls the nodes. They would push the applications' commands out of the slow log.
 var consoleScans = map[string]bool{
-	"scan": true, "hscan": true, "sscan": true, "randomkey": true, "dbsize": true, "memory|usage": true,
+	"scan": true, "hscan": true, "sscan": true, "db.prefixes": true, "dbsize": true, "memory|usage": true,
 	"info": true, "latency|doctor": true, "slowlog|get": true, "client|list": true, "acl|list": true, "acl|log": true,
 }
 

@@ -46,5 +46,5 @@ func (p *Process) Close() {
 // defines.
 func (p *Process) Families() [][]session.Descriptor {
 	return [][]session.Descriptor{connectionDescriptors, aclDescriptors, p.migrateDescriptors(), clientDescriptors, p.configDescriptors(), commandDescriptors, p.adminDescriptors(), moduleDescriptors, p.infoDescriptors(), fieldsetDescriptors(), debugDescriptors,
-		scriptDescriptors, functionDescriptors, p.cacheDescriptors(), databaseDescriptors, clusterDescriptors, p.replicationDescriptors(), p.syncDescriptors(), waitDescriptors, sentinelDescriptors, pubsubDescriptors, p.searchDescriptors(), p.feedDescriptors()}
+		scriptDescriptors, functionDescriptors, p.cacheDescriptors(), databaseDescriptors, p.prefixDescriptors(), clusterDescriptors, p.replicationDescriptors(), p.syncDescriptors(), waitDescriptors, sentinelDescriptors, pubsubDescriptors, p.searchDescriptors(), p.feedDescriptors()}
 }

@@ -58,6 +58,8 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 		r = &response{Keys: countShard(sh)}
 	case (op == opPurge || op == opPurgeShapes) && req.Purge != nil:
 		r, err = s.purge(sh, req)
+	case op == opPrefixes && req.Prefixes != nil:
+		r, err = s.measurePrefixes(sh, req)
 	case op == opListCache:
 		r = &response{}
 		r.Items, err = s.CacheLister(req.Command, req.Limit)

@@ -77,8 +77,13 @@ func (list parts) statistics() *index.Statistics {
 }
 
 // inspect is scatter with retries, for a request without pages. It is read if the request concerns an index.
-func (s *Service) inspect(c Caller, req request) (list parts, err error) {
-	deadline, build := c.Arrived.Add(max(s.timeout(), maxRetryTime)), func(int) request { return req }
+func (s *Service) inspect(c Caller, req request) (parts, error) {
+	return s.inspectUntil(c.Arrived.Add(max(s.timeout(), maxRetryTime)), req)
+}
+
+// inspectUntil is inspect with a given deadline.
+func (s *Service) inspectUntil(deadline time.Time, req request) (list parts, err error) {
+	build := func(int) request { return req }
 	err = s.retry(deadline, func() (err error) {
 		if req.Op == opInfo || req.Op == opDefinition {
 			list, err = s.read(deadline, build)

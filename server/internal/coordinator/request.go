@@ -40,6 +40,7 @@ const (
 	opListCache // Command has the kind of the items
 	// opPurgeShapes is what 0.14.0 sends for an opPurge with shapes.
 	opPurgeShapes
+	opPrefixes
 )
 
 func (op operation) isOnFeeds() bool { return op >= opCreateFeed && op <= opFeedStreamEnds }
@@ -72,11 +73,12 @@ type request struct {
 	Query    *replica.Query // opQuery
 	// SkipEmpty makes a change of the definitions do nothing on a shard without slots.
 	SkipEmpty bool
-	IfIdle    bool               // opDeleteDocuments and opDrop fail unless the temporary index is idle
-	Replace   bool               // opSetAlias may change an existing alias
-	Cursor    bool               // the query belongs to a cursor, so it is idle between pages
-	Purge     *session.PurgeStep // opPurge, opPurgeShapes
-	Limit     int                // opListCache
+	IfIdle    bool                  // opDeleteDocuments and opDrop fail unless the temporary index is idle
+	Replace   bool                  // opSetAlias may change an existing alias
+	Cursor    bool                  // the query belongs to a cursor, so it is idle between pages
+	Purge     *session.PurgeStep    // opPurge, opPurgeShapes
+	Limit     int                   // opListCache
+	Prefixes  *keyspace.PrefixQuery // opPrefixes
 
 	gone <-chan struct{} // Caller.Gone, which other nodes do not get
 }
@@ -98,6 +100,7 @@ type response struct {
 	Info            replica.Info      // opDefinition sets only its Spec
 	Feeds           []keyspace.FeedStatus
 	Keys            KeyCounts
+	Prefixes        keyspace.Prefixes
 	Reply           []byte  // opPurge: the encoded reply
 	Items           [][]any // opListCache
 

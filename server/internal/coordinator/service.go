@@ -1,5 +1,5 @@
 // Package coordinator implements the commands for which the receiving node sends a request to the leaders of shards, and merges
-// the responses: FT.*, FEED.*, CACHE.PURGE, CACHE.LIST and the key counts of INFO. They share one protocol between nodes.
+// the responses: FT.*, FEED.*, CACHE.PURGE, CACHE.LIST, DB.PREFIXES and the key counts of INFO. They share one protocol between nodes.
 // Package replica executes the requests of FT.*.
 //
 //	service.go      the state of a node
@@ -23,6 +23,7 @@
 //	feeds.go        creating, dropping and listing the change feeds of all shards
 //	key_counts.go   INFO keyspace for several shards
 //	cache.go        CACHE.PURGE and CACHE.LIST for several shards
+//	prefixes.go     DB.PREFIXES
 package coordinator
 
 import (

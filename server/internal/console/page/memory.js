@@ -3,7 +3,7 @@ import {info, one, Refused} from "./api.js"
 import {Big} from "./big.js"
 import {DatabaseSettings} from "./database.js"
 import {html} from "./dom.js"
-import {count, micros, size} from "./figures.js"
+import {count, micros, size, span} from "./figures.js"
 import {onEach} from "./nodes.js"
 import {Fault, Table, Waiting, useLoad} from "./parts.js"
 import {Prefixes} from "./prefixes.js"
@@ -69,16 +69,18 @@ function DiskTier() {
     rows=${value.rows.map(([v, name]) => [html`<b>${v}</b>`, name])} />`
 }
 
-// databases returns a table row for each database in the nodes' INFO dbstats. Its size is that on the node that is nearest to its limit,
+// byDatabase groups lines of INFO dbstats. sum adds up one of their parts.
+const byDatabase = lines => [...new Set(lines.map(d => d.db))].sort((a, b) => a - b).map(db => {
+  const all = lines.filter(d => d.db === db)
+  return {db, all, sum: part => all.reduce((total, d) => total + Number(d[part] ?? 0), 0)}
+})
+
+// databaseRows returns a table row for each database in the nodes' lines of INFO dbstats. Its size is that on the node that is nearest to its limit,
 // or has most of it. The counters are those of all nodes.
-async function databases() {
-  const lines = (await infoOfAll("dbstats")).flatMap(({node, fields}) =>
-    Object.entries(fields).map(([field, line]) => ({...parseParts(line), db: Number(field.slice("dbstat_".length)), node})))
+function databaseRows(lines) {
   const fullness = d => Number(d.bytes) / (Number(d.max_bytes) || 1)
-  return [...new Set(lines.map(d => d.db))].sort((a, b) => a - b).map(db => {
-    const all = lines.filter(d => d.db === db).sort((a, b) => b.full - a.full || fullness(b) - fullness(a))
-    const sum = part => all.reduce((total, d) => total + Number(d[part]), 0)
-    const d = all[0], limit = Number(d.max_bytes), rate = hitRate(sum("hits"), sum("misses"))
+  return byDatabase(lines).map(({db, all, sum}) => {
+    const d = all.toSorted((a, b) => b.full - a.full || fullness(b) - fullness(a))[0], limit = Number(d.max_bytes), rate = hitRate(sum("hits"), sum("misses"))
     return [html`<b>${db}</b>`, d.node ?? "this one", count(d.keys),
       (d.estimated === "1" ? "about " : "") + size(Number(d.bytes)),
       d.full === "1" ? html`<span class="bad">${size(limit)}, full</span>` : limit ? size(limit) : "none", d.policy, {1: "yes", 0: "no"}[d.redeliver] ?? "default",
@@ -86,12 +88,36 @@ async function databases() {
   })
 }
 
+// cacheRows returns a table row for each database that may evict, with the hit rates to expect at other sizes. Every replica counts
+// the evicted bytes, so they are those of the node that has the most.
+function cacheRows(lines) {
+  return byDatabase(lines).filter(({all}) => all.some(d => "hits_lost_at_half" in d)).map(({db, all, sum}) => {
+    const hits = sum("hits"), lookups = hits + sum("misses")
+    const rate = change => lookups ? `${(100 * Math.min(Math.max((hits + change) / lookups, 0), 1)).toFixed(1)}\u00a0%` : "–"
+    const evicted = Math.max(...all.map(d => Number(d.evicted_bytes ?? 0)))
+    const idle = Math.max(...all.map(d => Number(d.evicted_idle_seconds ?? 0)))
+    return [html`<b>${db}</b>`, rate(-sum("hits_lost_at_half")), html`<b>${rate(0)}</b>`, rate(sum("hits_gained_at_double")),
+      size(evicted), evicted ? span(1000 * idle) : "–"]
+  })
+}
+
+async function databases() {
+  const lines = (await infoOfAll("dbstats")).flatMap(({node, fields}) =>
+    Object.entries(fields).map(([field, line]) => ({...parseParts(line), db: Number(field.slice("dbstat_".length)), node})))
+  return {rows: databaseRows(lines), caches: cacheRows(lines)}
+}
+
 function Databases() {
   const {value, error, reload} = useLoad(databases, [], 10000)
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
-  return html`<${Table} caption="Databases" none="No database is in use." rows=${value}
+  return html`<${Table} caption="Databases" none="No database is in use." rows=${value.rows}
     heads=${["Database", "Fullest node", "Keys there ", "Size there ", "Limit ", "Policy", "Redelivery", "Hit ratio, all nodes ", "Evicted ", "Expired "]} />
-    <${DatabaseSettings} changed=${reload} />`
+    <${DatabaseSettings} changed=${reload} />
+    ${value.caches.length > 0 && html`<h2>Would another size help?</h2>
+      <${Table} caption="Hit ratio by size" rows=${value.caches}
+        heads=${["Database", "At half the limit ", "Hit ratio ", "At twice the limit ", "Evicted size ", "Idle when evicted "]} />
+      <p class="quiet">The estimates count since the nodes have started, or since <code>CONFIG RESETSTAT</code>. That for twice the limit is
+        complete once the cache has evicted its own size.</p>`}`
 }
 
 export function Memory() {

@@ -69,7 +69,7 @@ var scopes = map[Scope][]string{
 		"function|stats"},
 	ChannelShard: {"spublish"},
 	Coordinator: {
-		"feed.info", "feed.list", // read all shards of the database
+		"db.prefixes", "feed.info", "feed.list", // read all shards of the database
 		"feed.create", "feed.alter", "feed.drop", // change all shards of the cluster
 		"cache.purge", // covers the shard that Cursor would
 		"cache.list",  // covers the shards that AllData would

@@ -209,6 +209,8 @@ var features = []feature{
 	{name: "database-short-lived", percent: 50, needs: []string{"databases", "move-database"}, workload: newShortLived},
 	{name: "redis-dump", percent: 25, exclusive: true, targetsLeader: true, impact: history.StopsNodes, inject: inSource(addRedisDump)},
 	{name: "redis-cluster-volume", percent: 50, needs: []string{"single-node"}, exclusive: true, inject: inSource(swapRedisCluster)},
+	{name: "eviction-order", percent: 60, replicated: true, exclusive: true, inject: changeLeaderOfCache},
+	{name: "prefixes", percent: 40, weight: 3, impact: history.Harmless, operation: measurePrefixes},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.
@@ -254,6 +256,10 @@ var conflicts = func() [][]string {
 	// The lasting keys of these workloads would fill the nodes, or the cache's limit in cluster mode.
 	for _, name := range shortLivedFeatures {
 		sets = append(sets, []string{name, "maxdisk"}, []string{name, "no-overflow"}, []string{name, "shards", "db-limit"})
+	}
+	// The order of eviction needs a database that only its own limit affects. A reload forgets it, and so does an earlier release.
+	for _, name := range []string{"shards", "databases", "maxdisk", "no-overflow", "drop-caches", "deferred-lookups", "cold-scripts", "shared-connections", "upgrade"} {
+		sets = append(sets, []string{"eviction-order", name})
 	}
 	// Only one fault can be early; slow-disks, bad-links and bridge combine freely.
 	sets = append(sets, []string{"degraded-disk", "degraded-links"}, []string{"degraded-disk", "cut-link"}, []string{"degraded-links", "cut-link"})

@@ -3,10 +3,13 @@ package simulation
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"regexp"
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/larder-db/larder/integration/history"
 )
 
 // sizeTolerance is the fraction by which a reported size may differ from a recount, and exceed a limit.
@@ -145,4 +148,13 @@ func (c *cache) checkDiskUsage() error {
 		}
 	}
 	return nil
+}
+
+// measurePrefixes is the operation that samples the keys of the cache, whichever shards have them at the time.
+func measurePrefixes(r *Run, s history.Step, rng *rand.Rand) error {
+	c := r.source.newClient(r.cache.db)
+	defer c.close()
+	c.node = s.Nodes[0]
+	_, err := c.do("DB.PREFIXES", "SAMPLES", pick(rng, "10", "100000"))
+	return err
 }

@@ -9,6 +9,7 @@
 //	leader    leadership confirmation for reads, leadership transfer and timeouts
 //	election  noticing the loss of a leader, and electing its successor without delay
 //	follower  the leader's side of replication: what each follower is sent, and when its acknowledgement counts
+//	link      the messages on a follower's stream, and the follower's end of the pipeline
 //	lease     read leases, an optional substitute for the confirmation
 //	read      reads on followers: read indexes and leases, by the rules of package reads
 //	vote      persistent terms and votes, and voting after possible log loss
@@ -20,7 +21,8 @@
 //
 //	event loop      Propose: stamp the entry, register the batch under its number, raft.Apply
 //	raft, main      logStore.StoreLogs: start prefetching the entry's keys, write, start the sync
-//	raft, follower  pipeline.AppendEntries: send the entry; its acknowledgement waits for that sync
+//	raft, follower  pipeline.AppendEntries: queue the entry on the follower's stream
+//	link's reader   streamRequests.receive: pass the acknowledgement to Raft, which counts it after that sync
 //	raft, FSM       fsm.ApplyBatch: take the batch from the registry; Engine.Apply writes the replies
 //	raft, FSM       Proposal.Done: return the batch to the event loop
 //
@@ -41,7 +43,8 @@
 //   - A checkpoint records exactly the index, term and configuration that Raft passed to SnapshotStore.Create. The log
 //     is synced up to that index before the checkpoint is committed.
 //
-// Raft's transport is a Loopback or a Network. Incoming messages pass the sentry (net_sentry.go), and outgoing entries and
+// Raft's transport is a Loopback or a Network. Its pipelines use the followers' streams instead (link_codec.go).
+// Incoming messages pass the sentry (net_sentry.go) and the inbox (net_inbox.go), and outgoing entries and
 // heartbeats pass a follower (follower.go). Reads wait for a leadership confirmation (leader_proof.go), which is derived
 // from the followers' acknowledgements.
 //
@@ -57,12 +60,10 @@
 //	direct.go             run and its workers, for each session
 //	script_verdict.go     commitVerdict, for each proposed verdict
 //	read_client.go        run; one for the current leader
-//	read_server.go        run and its two workers; serve, for each link
-//	read_link.go          a reader and a writer, for each link
-//	log_sync.go           one for the leader's sync
-//	net_pipeline.go       relayRequests, acceptPipelines; servePipeline, for each pipeline of a leader
+//	read_server.go        run and its worker; awaitEnd, for each stream
+//	link_appender.go      run, for the stream to the leader
+//	log_sync.go           run
 //	net_sentry.go         receiveLoop; one for each response that is amended
-//	follower_pipeline.go  relayResponses, for each pipeline
 //
 // Close waits for all of them, and for the goroutines that receive snapshots and keep the sources of repairs open.
 package raftfsm

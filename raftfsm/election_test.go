@@ -1,8 +1,10 @@
 package raftfsm
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/link"
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
@@ -80,6 +83,12 @@ func (g *electionGroup) start(self raft.Server, servers []raft.Server, change fu
 	o.Bootstrap, o.Timeouts, o.Stalled = servers, Timeouts{}, p.stalled.Load
 	o.Opening = 1000 * uint64(1+len(g.followers))
 	o.Transport = NewNetwork(NetworkOptions{Endpoint: endpoint, Group: o.Group, Address: self.Address})
+	hub := link.NewHub(link.HubOptions{Dial: func(ctx context.Context, id, address string) (net.Conn, error) {
+		return endpoint.DialNode(ctx, address, id, peer.Service{Kind: peer.Streams})
+	}})
+	hub.Serve(endpoint.Serve(peer.Service{Kind: peer.Streams}))
+	g.t.Cleanup(hub.Close)
+	o.Link = &LinkOptions{Hub: hub, Host: new(linkPort)}
 	o.Stable = slowStable{o.Stable, p}
 	o.Uptime = func() time.Duration { return time.Since(began) }
 	o.Patience = NewStarvationMeter(defaultHeartbeat, o.Uptime)
@@ -304,7 +313,7 @@ func TestRefusalsAloneDeposeNoLeader(t *testing.T) {
 		g.net.mu.Lock()
 		delete(g.net.listeners, g.leader.name)
 		g.net.mu.Unlock()
-		g.leader.opts.Transport.(*Network).CloseStreams() // all but the pipelines
+		g.leader.opts.Transport.(*Network).CloseStreams() // all but the links
 		g.wantSameLeader()
 		g.wantNoLoss()
 	})

@@ -148,11 +148,14 @@ func (g *Group) setUpWatch() {
 	w.wake, w.timer = make(chan struct{}, 1), time.NewTimer(never)
 	if monitor, ok := g.opts.Transport.(peerMonitor); ok {
 		w.monitor = monitor
-		monitor.notifyDisconnects(func() {
-			w.disconnects.Add(1)
-			wakeUp(w.wake)
-		})
+		monitor.notifyDisconnects(w.noteDisconnect)
 	}
+}
+
+// noteDisconnect is called when the last connection from a replica has ended, or the stream to the leader.
+func (w *leaderWatch) noteDisconnect() {
+	w.disconnects.Add(1)
+	wakeUp(w.wake)
 }
 
 // watchLeader runs the watch until the group closes.
@@ -214,7 +217,7 @@ func (g *Group) gatherEvidence(leader *observedLeader, lastHeard time.Duration) 
 		extension:     g.opts.Patience.Extension(),
 		silence:       now - lastHeard,
 		promised:      g.sentry.promises.remaining(leader.term + 1),
-		disconnected:  w.monitor != nil && !w.monitor.isConnected(leader.id),
+		disconnected:  w.monitor != nil && !w.monitor.isConnected(leader.id) && !g.readClient.isLinked(),
 		probes:        w.probes,
 		trustsSilence: int64(now) >= w.distrustsSilenceUntil.Load(),
 		trustsRefusal: int64(now) >= w.distrustsRefusalUntil.Load(),

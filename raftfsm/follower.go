@@ -33,10 +33,10 @@ import (
 //     (lease_holder.go).
 //  4. For a commit only when every holder of a lease has the entries, or its lease has ended (rule L1).
 //
-// Two other connections lead to a follower, and neither can commit an entry. Its read link carries commit indexes,
-// which obey the same limit (readServer.commitIndex), and releases, with which the follower applies entries before the
-// leader (read_release.go). The follower's echoes and requests on that link also confirm the leadership for reads
-// (read_server.go). A snapshot covers only entries that are already committed (snapshot_send.go).
+// No other message can commit an entry. The follower's stream also carries commit indexes, which obey the same limit
+// (readServer.commitIndex), and releases, with which the follower applies entries before the leader (read_release.go). Its echoes
+// and requests there also confirm the leadership for reads (read_server.go). A snapshot covers only entries that are already
+// committed (snapshot_send.go).
 type follower struct {
 	id  raft.ServerID
 	set *followerSet
@@ -120,7 +120,7 @@ func (f *follower) acknowledged(x *exchange, a *raft.AppendEntriesResponse, send
 	if sendErr != nil {
 		return sendErr
 	}
-	if err := s.leaderSync.await(lastIndexOf(q), stop); err != nil {
+	if err := s.logSync.await(lastIndexOf(q), stop); err != nil {
 		return err
 	}
 	if a.Term == q.Term {

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -109,10 +108,10 @@ func (g *Group) mayAccumulate(f *follower, q *raft.AppendEntriesRequest) bool {
 }
 
 // pausePipeline is the pause after Raft has passed q to a pipeline.
-func (g *Group) pausePipeline(ctx context.Context, p *pipeline, q *raft.AppendEntriesRequest) {
+func (g *Group) pausePipeline(p *pipeline, q *raft.AppendEntriesRequest) {
 	switch {
 	case len(q.Entries) == 0 && q.LeaderCommitIndex == q.PrevLogEntry:
-		g.awaitEntries(ctx, p, q.PrevLogEntry)
+		g.awaitEntries(p, q.PrevLogEntry)
 	case g.mayAccumulate(p.follower, q):
 		g.accumulateEntries(p.follower, q, p.wake)
 	}
@@ -146,14 +145,14 @@ func (g *Group) accumulateEntries(f *follower, q *raft.AppendEntriesRequest, wak
 }
 
 // awaitEntries is the pause of an idle group, whose log ends at last. It also ends if the pipeline or a heartbeat fails.
-func (g *Group) awaitEntries(ctx context.Context, p *pipeline, last uint64) {
+func (g *Group) awaitEntries(p *pipeline, last uint64) {
 	timer := time.NewTimer(tick.Delay(min(maxIdlePause, g.opts.Timeouts.Heartbeat*5/4)))
 	defer timer.Stop()
 	select {
 	case <-g.followers.appendedAfter(last):
 	case <-p.wake:
 	case <-timer.C:
-	case <-ctx.Done():
+	case <-p.context.Done():
 	}
 }
 
@@ -199,8 +198,13 @@ func (s *followerSet) appendedAfter(index uint64) <-chan struct{} {
 func (g *Group) Expedite() {
 	g.followers.noPauseUntil.Store(int64(g.opts.Uptime() + expediteDuration))
 	for _, f := range g.followers.list() {
-		if p := f.progress().pipeline; p != nil {
-			wakeUp(p.wake)
-		}
+		f.reviewPause()
+	}
+}
+
+// reviewPause makes the follower's pipeline check whether its pause should end.
+func (f *follower) reviewPause() {
+	if p := f.progress().pipeline; p != nil {
+		wakeUp(p.wake)
 	}
 }

@@ -40,7 +40,7 @@ type termProgress struct {
 	term          uint64
 	matchIndex    uint64        // last acknowledged index; as durable as appendfsync makes it
 	lastAckedSend time.Duration // send time of the latest acknowledged request; initially unconfirmed
-	lastEchoed    time.Duration // likewise for probes on the read link, which Raft does not see
+	lastEchoed    time.Duration // likewise for probes on the stream, which Raft does not see
 	responses     uint64        // including rejections
 	shortOfSpace  bool          // see leader_space.go
 	keepsUp       bool          // see follower_second.go

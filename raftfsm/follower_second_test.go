@@ -19,7 +19,7 @@ import (
 func voterAndLearner(t *testing.T, sync time.Duration, isReplicated bool) (net *network, voter, learner *diskVoter) {
 	byNode := map[*node]*diskVoter{}
 	var slowLearner atomic.Pointer[diskVoter]
-	net, leader, others := threeVoters(t, withDisk(t, byNode), func(n *node) {
+	net, leader, others := threeVoters(t, withDisk(t, byNode), withLinks(t, false), func(n *node) {
 		n.opts.IsReplicated = func() bool { return isReplicated }
 		n.opts.Transport = promptHeartbeats{byNode[n].transport, &slowLearner}
 	})
@@ -35,7 +35,7 @@ func voterAndLearner(t *testing.T, sync time.Duration, isReplicated bool) (net *
 
 // promptHeartbeats answers heartbeats while the receiver waits for its disk, as Raft's network transport does.
 type promptHeartbeats struct {
-	*pipelinedTransport
+	*progressTransport
 	slowLearner *atomic.Pointer[diskVoter]
 }
 
@@ -45,7 +45,7 @@ func (w promptHeartbeats) AppendEntries(id raft.ServerID, to raft.ServerAddress,
 		a.Term, a.Success = q.Term, true
 		return nil
 	}
-	return w.pipelinedTransport.AppendEntries(id, to, q, a)
+	return w.progressTransport.AppendEntries(id, to, q, a)
 }
 
 // restartVoter reopens the voter, whose transport has lost its route to the learner when it was closed.

@@ -19,10 +19,10 @@ type followerSet struct {
 	transport  appender
 	confirmer  *confirmer
 	lease      *leaseHolder    // nil without Options.LeaseReads
-	readServer *readServer     // nil without Options.Reads
+	readServer *readServer     // nil without Options.Link
 	stop       <-chan struct{} // closed when the transport is
 
-	leaderSync   leaderSync
+	logSync      *logSync
 	skipWindow   time.Duration // Timeouts.Beat
 	acknowledged chan struct{} // gets a signal after each acknowledgement
 
@@ -66,6 +66,7 @@ func newFollowerSet(g *Group) *followerSet {
 		stop:       g.sentry.stop,
 		skipWindow: o.Timeouts.Beat,
 
+		logSync:      newLogSync(),
 		acknowledged: make(chan struct{}, 1),
 	}
 }

@@ -74,12 +74,10 @@ func TestFollowerStates(t *testing.T) {
 	}
 	want("at first", stateProbe)
 
-	inner := &fakePipeline{answers: make(chan raft.AppendFuture)}
-	p := c.pipelineTo("a", inner)
-	future, err := p.AppendEntries(entryRequest(), &raft.AppendEntriesResponse{Term: 3, Success: true})
+	p := c.pipelineTo("a")
+	future, err := p.AppendEntries(entryRequest(), new(raft.AppendEntriesResponse))
 	must(t, err)
-	inner.answers <- future
-	<-p.Consumer()
+	p.respondTo(future, raft.AppendEntriesResponse{Term: 3, Success: true})
 	want("after a pipelined acknowledgement", statePipeline)
 	must(t, p.Close())
 	want("after the end of the pipeline", stateProbe)

@@ -35,7 +35,7 @@ type Group struct {
 	followers     *followerSet
 	confirmer     *confirmer
 	lease         *leaseHolder   // nil without Options.LeaseReads
-	readClient    *readClient    // nil without Options.Reads
+	readClient    *readClient    // nil without Options.Link
 	readServer    *readServer    // likewise
 	stalls        *stallDetector // likewise
 	lossGuard     *lossGuard
@@ -119,7 +119,7 @@ func Open(o Options) (*Group, error) {
 	g.followers = newFollowerSet(g)
 	g.confirmer = newConfirmer(g)
 	g.followers.confirmer = g.confirmer
-	g.stable = fencedStable{fatalStable{timedStable{o.Stable, o.Disk}, o.Fatal}, &g.sentry.fence, &g.followers.leaderSync}
+	g.stable = fencedStable{fatalStable{timedStable{o.Stable, o.Disk}, o.Fatal}, &g.sentry.fence, g.followers.logSync}
 	g.lossGuard = newLossGuard(g, &g.sentry.fence)
 	storedPromise, err := g.setUpLeases()
 	if err == nil && o.Repair != nil {
@@ -140,10 +140,11 @@ func Open(o Options) (*Group, error) {
 		return nil, fmt.Errorf("shard %d: %w", o.Group, err)
 	}
 	g.goroutines.Go(func() { g.watchLeadership(g.leaderChanges) })
+	g.goroutines.Go(g.followers.logSync.run)
 	g.goroutines.Go(g.watchLeader)
 	g.goroutines.Go(g.runReaper)
 	g.goroutines.Go(g.awaitFutures)
-	if o.Reads != nil {
+	if o.Link != nil {
 		g.goroutines.Go(g.readClient.run)
 		g.goroutines.Go(g.readServer.run)
 		g.goroutines.Go(g.stalls.run)
@@ -227,7 +228,7 @@ func (g *Group) close(ctx context.Context) error {
 	if e := stopped.Error(); e != nil {
 		err = errors.Join(err, fmt.Errorf("shard %d: stop Raft: %w", g.opts.Group, e))
 	}
-	_ = g.followers.leaderSync.awaitAll() // the log itself reports a failure
+	g.followers.logSync.close()
 	g.confirmer.wait()
 	close(g.stop)
 	g.failRemaining(fmt.Errorf("%w: %w", ErrIndeterminate, ErrClosed))

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/internal/link"
 	"github.com/larder-db/larder/internal/sys/diskwatch"
 	"github.com/larder-db/larder/raftfsm/condition"
 	"github.com/larder-db/larder/raftfsm/reads"
@@ -42,6 +43,19 @@ type Timeouts struct {
 	Proof time.Duration
 	// Disk is how long a write to the log or the stable store may take before the disk counts as stalled.
 	Disk time.Duration
+	// Nearby is the round trip below which a follower gets no releases (read_release.go). If negative, all followers get them.
+	Nearby time.Duration
+}
+
+// LinkOptions connects a group to the links of its node.
+type LinkOptions struct {
+	// Hub dials the address of a replica in the group's configuration. Replicas have the IDs of their nodes.
+	Hub *link.Hub
+	// Service is the group's number at all hubs.
+	Service uint32
+	// Leases makes the replica ask for leases as a follower, and grant them as a leader. It needs Options.LeaseReads.
+	Leases bool
+	Host   reads.Host
 }
 
 // Options configures a Group.
@@ -131,8 +145,8 @@ type Options struct {
 	// LeaseReads makes this replica promise its leader not to vote for a heartbeat timeout after each heartbeat, and
 	// hold a read lease while it leads (lease_holder.go).
 	LeaseReads bool
-	// Reads, if set, lets followers answer linearizable reads (read.go). Its leases need LeaseReads.
-	Reads *reads.Options
+	// Link, if set, gives each follower a stream to its leader, for pipelined entries and for its own linearizable reads.
+	Link *LinkOptions
 	// LeaseClock returns monotonic time for leases and promises. It must keep running while the process or the machine
 	// is suspended. The default is Uptime.
 	LeaseClock func() time.Duration
@@ -216,7 +230,7 @@ const barrierSlots = 8
 // its followers do not notice.
 const defaultHeartbeat = 400 * time.Millisecond
 
-// defaultCommit determines how long followers without a read link may take to apply the last write of a burst. Normally the next entry
+// defaultCommit determines how long followers without a stream may take to apply the last write of a burst. Normally the next entry
 // carries the commit index. Without one Raft sends a separate message, which idle shards repeat after a pause (follower_pause.go).
 const defaultCommit = 200 * time.Millisecond
 
@@ -238,6 +252,7 @@ func (o *Options) EnsureDefaults() {
 	orDefault(&o.Timeouts.Stall, 2*o.Timeouts.Drain)
 	orDefault(&o.Timeouts.Proof, 5*o.Timeouts.Heartbeat)
 	orDefault(&o.Timeouts.Disk, defaultDiskHeartbeats*o.Timeouts.Heartbeat)
+	orDefault(&o.Timeouts.Nearby, defaultNearby)
 	orDefault(&o.MaxInFlight, 120)
 	orDefault(&o.MaxEntry, MaxEntry)
 	orDefault(&o.ReadAhead, 32<<20)

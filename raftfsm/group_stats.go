@@ -93,10 +93,10 @@ func (g *Group) Term() uint64 { return g.raft().CurrentTerm() }
 // LastContact returns Stats.Heard.
 func (g *Group) LastContact() time.Time { return g.raft().LastContact() }
 
-// LastIndex returns the index of the last entry in this replica's log. On a leader, it omits entries that are being synced.
+// LastIndex returns the index of the last entry in this replica's log. It omits entries that are being synced.
 func (g *Group) LastIndex() uint64 {
 	i := g.running.Load()
-	return max(i.store.leaderSync.limit(i.raft.LastIndex()), i.lastDirectIndex())
+	return max(i.store.logSync.limit(i.raft.LastIndex()), i.lastDirectIndex())
 }
 
 // State returns the replica's Raft state. A leader that is halted or whose disk is stalled is reported as a follower.

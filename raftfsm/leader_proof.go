@@ -44,7 +44,7 @@ type confirmer struct {
 	// servingTerm is Group.servingTerm.
 	servingTerm func() (term uint64, ok bool)
 	followers   *followerSet
-	stalls      *stallDetector // nil without Options.Reads
+	stalls      *stallDetector // nil without Options.Link
 	// retryDelay is how long a voter is not probed after a failed probe.
 	retryDelay time.Duration
 
@@ -342,7 +342,7 @@ func (p *confirmer) confirmLocked(w waiter) (err error, known bool) {
 	return nil, false
 }
 
-// probeVotersLocked probes enough voters for a quorum, on their read links if possible. If all is set, it sends a heartbeat
+// probeVotersLocked probes enough voters for a quorum, on their streams if possible. If all is set, it sends a heartbeat
 // to every voter. It prefers voters that have not failed recently. A voter with a heartbeat in flight gets another when
 // that one returns.
 func (p *confirmer) probeVotersLocked(term uint64, all bool) {
@@ -381,7 +381,7 @@ func (p *confirmer) probeVotersLocked(term uint64, all bool) {
 	}
 }
 
-// probeLinksLocked probes voters on their read links, and reports whether the needed number of echoes can be expected. While
+// probeLinksLocked probes voters on their streams, and reports whether the needed number of echoes can be expected. While
 // released entries are unapplied it probes all, because their echoes may end the wait for those.
 func (p *confirmer) probeLinksLocked(term uint64, need int, now time.Duration) bool {
 	links := p.followers.readServer

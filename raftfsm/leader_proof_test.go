@@ -1,9 +1,12 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
+	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/internal/link"
 )
 
 // testConfirmer is a confirmer and its followers, without Raft. The test controls its clock, its leadership and the responses to its
@@ -51,7 +56,7 @@ func newTestConfirmer(t *testing.T, servers ...raft.Server) *testConfirmer {
 		},
 		retryDelay: 50,
 	}
-	c.followers = &followerSet{self: "self", now: c.now, leader: c, confirmer: c.confirmer, transport: appenderFunc(c.awaitAnswer)}
+	c.followers = &followerSet{self: "self", now: c.now, leader: c, confirmer: c.confirmer, transport: appenderFunc(c.awaitAnswer), logSync: newLogSync()}
 	c.configure(servers...)
 	c.ready.Store(true)
 	c.term.Store(3)
@@ -123,9 +128,26 @@ func (c *testConfirmer) respond(id raft.ServerID, sent time.Duration, q *raft.Ap
 	must(c.t, c.followers.get(id).acknowledged(&exchange{request: q, sentAt: sent, leaseSentAt: sent}, a, nil, nil))
 }
 
-// pipelineTo returns a pipeline to a follower that never pauses.
-func (c *testConfirmer) pipelineTo(id raft.ServerID, inner raft.AppendPipeline) *pipeline {
-	return newPipeline(c.followers.get(id), inner, nil, func(*pipeline, *raft.AppendEntriesRequest) {})
+// pipelineTo returns a pipeline to a follower that never pauses. Its requests are dropped, and respondTo supplies the responses.
+func (c *testConfirmer) pipelineTo(id raft.ServerID) *pipeline {
+	hub := link.NewHub(link.HubOptions{Dial: func(context.Context, string, string) (net.Conn, error) {
+		here, there := net.Pipe()
+		go func() { _, _ = io.Copy(io.Discard, there) }()
+		return here, nil
+	}})
+	c.t.Cleanup(hub.Close)
+	s, err := hub.Open(c.t.Context(), string(id), "", 7, nil, func(*link.Stream) link.Receiver { return nil })
+	must(c.t, err)
+	p := newPipeline(c.t.Context(), c.followers.get(id), &streamRequests{stream: stream{s}})
+	p.pause = func(*pipeline, *raft.AppendEntriesRequest) {}
+	return p
+}
+
+// respondTo supplies the response to a request, and returns what Raft then reads from the pipeline.
+func (p *pipeline) respondTo(f raft.AppendFuture, a raft.AppendEntriesResponse) (*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) {
+	p.requests.receive(appendResponseMessage(nil, f.(*pipelineFuture).id, &a))
+	f = <-p.Consumer()
+	return f.Request(), f.Response()
 }
 
 // proofResult receives the result of a leadership confirmation.
@@ -405,7 +427,6 @@ func TestFailedProbeIsRetriedAfterDelay(t *testing.T) {
 // fakePipeline is a Raft pipeline whose responses the test supplies.
 type fakePipeline struct {
 	answers chan raft.AppendFuture
-	closed  atomic.Bool
 }
 
 type fakeFuture struct {
@@ -423,45 +444,33 @@ func (r *fakePipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.Appen
 	return fakeFuture{q, a, nil}, nil
 }
 func (r *fakePipeline) Consumer() <-chan raft.AppendFuture { return r.answers }
-func (r *fakePipeline) Close() error                       { r.closed.Store(true); return nil }
+func (r *fakePipeline) Close() error                       { return nil }
 
 // TestPipelinedResponsesConfirmTheirSendTime checks that a successful response confirms leadership as of its request's
 // send time, and that all responses reach Raft in order.
 func TestPipelinedResponsesConfirmTheirSendTime(t *testing.T) {
 	c := newTestConfirmer(t, voter("self"), voter("a"))
-	inner := &fakePipeline{answers: make(chan raft.AppendFuture)}
-	p := c.pipelineTo("a", inner)
+	p := c.pipelineTo("a")
 	var futures []raft.AppendFuture
 	for i := range 4 {
 		c.at(int64(10 * i))
-		f, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 3}, &raft.AppendEntriesResponse{Term: 3, Success: i != 2})
+		f, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 3}, new(raft.AppendEntriesResponse))
 		if err != nil {
 			t.Fatal(err)
 		}
 		futures = append(futures, f)
 	}
 	c.at(1000)
-	failed := futures[3].(fakeFuture)
-	failed.err = errUnreachable
-	futures[3] = failed
+	responses := []raft.AppendEntriesResponse{{Term: 3, Success: true}, {Term: 3, Success: true}, {Term: 3}, {Success: true}}
 	for i, want := range []time.Duration{0, 10, 10, 10} {
-		inner.answers <- futures[i]
-		if got := <-p.Consumer(); got != futures[i] {
-			t.Fatal("the responses were reordered")
+		if q, a := p.respondTo(futures[i], responses[i]); q != futures[i].Request() || a.Success != (i < 2) {
+			t.Fatalf("Raft reads %+v for request %d", a, i)
 		}
 		if got := c.confirmedUntil(); got != want {
 			t.Fatalf("after answer %d: %v", i, got)
 		}
 	}
-	if failed.a.Success {
-		t.Error("Raft would count a response that has an error")
-	}
-	if err := p.Close(); err != nil || !inner.closed.Load() {
-		t.Fatal(err)
-	}
-	if err := p.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(p.Close(), p.Close()))
 }
 
 // The removal of the last other voter commits without any acknowledgement.

@@ -11,14 +11,6 @@ import (
 // quorum without such followers, it must accept only deletions: other writes would use up the space that the followers
 // need to store those deletions.
 
-// markIfShortOfSpace returns rpc, arranging for its response to carry the report if this replica is short of space.
-func (s *sentry) markIfShortOfSpace(rpc raft.RPC) raft.RPC {
-	if _, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || !s.health.isShortOfSpace() {
-		return rpc
-	}
-	return s.rewriteResponse(rpc, withSpaceShortage)
-}
-
 // spaceReportTimeout is how long an unresponsive follower still counts for a quorum in FollowerSpace.
 const spaceReportTimeout = 2 * time.Second
 

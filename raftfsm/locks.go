@@ -13,9 +13,10 @@ type (
 	confirmerLock   struct{} // confirmer.mu
 	readServerLock  struct{} // readServer.mu
 	readClientLock  struct{} // readClient.mu
+	inboxLock       struct{} // inbox.mu
 	leaseLock       struct{} // leaseHolder.mu
 	fenceLock       struct{} // termFence.mu
 	stableLock      struct{} // groupStable.mu
 )
 
-var _ = lock.Order(restartLock{}, applyLock{}, directStoreLock{}, checkpointLock{}, holdsLock{}, proposeLock{}, gateLock{}, confirmerLock{}, readServerLock{}, readClientLock{}, leaseLock{}, fenceLock{}, stableLock{})
+var _ = lock.Order(restartLock{}, applyLock{}, directStoreLock{}, checkpointLock{}, holdsLock{}, proposeLock{}, gateLock{}, confirmerLock{}, readServerLock{}, readClientLock{}, inboxLock{}, leaseLock{}, fenceLock{}, stableLock{})

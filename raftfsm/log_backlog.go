@@ -29,12 +29,13 @@ type backlog struct {
 	opts    *Options
 	uptime  func() time.Duration
 	running func() *instance // returns nil before Raft has started
+	damage  *damageState
 
 	lastMessage atomic.Int64 // uptime of the latest message from a leader
 	holdingBack atomic.Bool  // commits are being held back
 	isCurrent   atomic.Bool  // the result of IsCurrent on a follower
 
-	// The following fields are used only by sentry.receiveLoop.
+	// The following fields are guarded by inbox.mu.
 	stepInstance   *instance                  // the instance to which releasedCommit applies
 	releasedCommit uint64                     // the highest commit index passed to Raft
 	heldMessage    *raft.AppendEntriesRequest // the message to repeat, without entries; nil if nothing is held back
@@ -169,8 +170,12 @@ func (b *backlog) isFSMIdleLocked(i *instance, now time.Duration) bool {
 }
 
 // limitCommitIndex lowers the commit index of a leader's message to the end of the current step if the follower is far
-// behind. It then saves a copy of the message for repeatHeld.
+// behind. It then saves a copy of the message for repeatHeld. A halted replica learns of no commits.
 func (b *backlog) limitCommitIndex(m *raft.AppendEntriesRequest) {
+	if b.damage.isHalted() {
+		m.LeaderCommitIndex = 0
+		b.clearHeld()
+	}
 	committed, i := m.LeaderCommitIndex, b.running()
 	if i == nil || b.heldMessage == nil && committed <= b.opts.Engine.AppliedIndex()+maxUnsteppedLag {
 		return

@@ -38,7 +38,7 @@ type logStore struct {
 
 	appendLogs func([]*raft.Log) (finishSync func() error, err error) // Group.appendForRaft
 	onDurable  func([]*raft.Log)                                      // Group.noteDurable
-	leaderSync *leaderSync
+	logSync    *logSync
 
 	damage           *damageState            // may be nil
 	awaitsRedelivery func(index uint64) bool // fsm.awaitsRedelivery; may be nil
@@ -66,7 +66,7 @@ func newLogStore(o *Options) (*logStore, error) {
 // standAlone makes the store work without a Group, which replaces these fields.
 func (s *logStore) standAlone() {
 	s.appendLogs = func(logs []*raft.Log) (func() error, error) { return nil, s.Log.StoreLogs(logs) }
-	s.onDurable, s.leaderSync = func([]*raft.Log) {}, new(leaderSync)
+	s.onDurable, s.logSync = func([]*raft.Log) {}, newLogSync()
 }
 
 // FirstIndex always returns 0. Raft uses the first index for compaction, where DeleteRange does not need it, and to
@@ -82,7 +82,7 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 // StoreLogs appends entries and starts prefetching their keys, so that the disk reads needed to apply them overlap with
 // the sync and with replication. Configuration entries are synced under every appendfsync policy, because a replica
 // that lost one could believe that it is the only voter. So are verdicts, whose scripts could end differently. On a full disk a follower rejects commands, to save the
-// remaining space for Raft's own entries. A failure right after a suffix was deleted is fatal. A leader's sync may outlast the call
+// remaining space for Raft's own entries. A failure right after a suffix was deleted is fatal. The sync may outlast the call
 // (log_sync.go).
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if slices.ContainsFunc(logs, isReport) { // the entries are in the log already
@@ -91,7 +91,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
-	if err := s.leaderSync.awaitAll(); err != nil { // S3
+	if err := s.logSync.awaitAll(); err != nil { // S4
 		return err
 	}
 	enforceBoundTerms(logs)
@@ -125,11 +125,11 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 		s.onDurable(logs)
 		return nil
 	}
-	s.leaderSync.start(logs[0].Index, func() error {
+	s.logSync.start(logs[0].Index, func() error {
 		err := finishSync()
 		write.End()
 		if err == nil {
-			s.onDurable(logs) // S2
+			s.onDurable(logs)
 		}
 		return err
 	})

@@ -17,38 +17,20 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
-// pipelinedTransport is a faultyTransport with pipelines. It records the leaderProgress of the last heartbeat that it
-// sent.
-type pipelinedTransport struct {
+// progressTransport is a faultyTransport that records the leaderProgress of the last heartbeat that it sent.
+type progressTransport struct {
 	*faultyTransport
 	progress atomic.Pointer[leaderProgress]
 }
 
-func (w *pipelinedTransport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
-	p, err := w.InmemTransport.AppendEntriesPipeline(id, to)
-	return cuttablePipeline{p, w.faultyTransport, to}, err
-}
-
-func (w *pipelinedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
+func (w *progressTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
 	if p, ok := cutProgress(new(*q)); ok {
 		w.progress.Store(&p)
 	}
 	return w.faultyTransport.AppendEntries(id, to, q, a)
-}
-
-type cuttablePipeline struct {
-	raft.AppendPipeline
-	transport *faultyTransport
-	to        raft.ServerAddress
-}
-
-func (p cuttablePipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if p.transport.isCut(p.to) {
-		return nil, errUnreachable
-	}
-	return p.AppendPipeline.AppendEntries(received(q), a)
 }
 
 // diskVoter is a replica with a real log, on a disk whose syncs take simulated time.
@@ -56,7 +38,7 @@ type diskVoter struct {
 	*node
 	fs        *vfs.MemFS
 	aof       *aof.Log
-	transport *pipelinedTransport
+	transport *progressTransport
 	syncTime  atomic.Int64
 	stall     ioStall // blocks syncs
 	full      atomic.Bool
@@ -85,7 +67,7 @@ func openTestLog(t *testing.T, fs vfs.FS) *aof.Log {
 // withDisk returns a change that makes a node a diskVoter, which it adds to byNode.
 func withDisk(t *testing.T, byNode map[*node]*diskVoter) func(*node) {
 	return func(n *node) {
-		v := &diskVoter{node: n, fs: vfs.NewCrashableMem(), transport: &pipelinedTransport{faultyTransport: n.opts.Transport.(*faultyTransport)}}
+		v := &diskVoter{node: n, fs: vfs.NewCrashableMem(), transport: &progressTransport{faultyTransport: n.opts.Transport.(*faultyTransport)}}
 		v.aof = openTestLog(t, errorfs.Wrap(v.fs, errorfs.InjectorFunc(v.inject)))
 		t.Cleanup(func() { _ = v.aof.Close() })
 		n.opts.Log, n.opts.Sync, n.opts.Transport = v.aof.Shard(7), v.aof.Sync, v.transport
@@ -97,7 +79,7 @@ func withDisk(t *testing.T, byNode map[*node]*diskVoter) func(*node) {
 // diskVoters starts three voters with open pipelines and the given sync times. The leader is the first.
 func diskVoters(t *testing.T, syncTimes ...time.Duration) (net *network, voters []*diskVoter) {
 	byNode := map[*node]*diskVoter{}
-	net, leader, others := threeVoters(t, withDisk(t, byNode))
+	net, leader, others := threeVoters(t, withDisk(t, byNode), withLinks(t, false))
 	time.Sleep(time.Second)
 	for i, n := range append([]*node{leader}, others...) {
 		voters = append(voters, byNode[n])
@@ -170,6 +152,48 @@ func TestAcknowledgedWritesAreSyncedOnAQuorum(t *testing.T) {
 	})
 }
 
+// TestFollowersAcknowledgeAfterTheirSync checks rule S1 on the link and on Raft's transport. Raft itself goes on during the sync, so
+// the follower answers reads.
+func TestFollowersAcknowledgeAfterTheirSync(t *testing.T) {
+	const sync = 50 * time.Millisecond
+	for _, command := range []string{"small", strings.Repeat("x", maxPipelinedBytes)} {
+		synctest.Test(t, func(t *testing.T) {
+			_, voters := diskVoters(t, 0, 0, 0)
+			leader, f := voters[0], voters[1]
+			leader.group.Expedite()
+			leader.timeWrite(t, "committed")
+			synctest.Wait()
+			f.syncTime.Store(int64(sync))
+			voters[2].syncTime.Store(int64(sync))
+			began, write := time.Now(), leader.propose(command)
+			synctest.Wait()
+			if v := f.followerRead(); len(command) < 10 && (v != reads.Indexed || !f.hasApplied("committed") || time.Since(began) > 0) {
+				t.Errorf("verdict %d after %v, want a read index during the sync", v, time.Since(began))
+			}
+			if err := write.wait(t); err != nil || time.Since(began) < sync || !f.hasSynced(t, command) && !voters[2].hasSynced(t, command) {
+				t.Errorf("a write of %d bytes has ended after %v with %v, want a follower's sync first", len(command), time.Since(began), err)
+			}
+		})
+	}
+}
+
+func TestSuspicionLastsUntilTheMissingEntriesAreSynced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, voters := diskVoters(t, 0, 0, 0)
+		f := voters[1]
+		release := f.stall.begin()
+		defer release()
+		voters[0].timeWrite(t, "unsynced")
+		time.Sleep(2 * commitNoticeDelay)
+		f.group.NoteRollback()
+		if time.Sleep(time.Second); !f.hasApplied("unsynced") || !f.group.MayHaveForgotten() {
+			t.Errorf("the follower has applied %q, and is suspect: %t; want the entry and true", f.engine.commands(), f.group.MayHaveForgotten())
+		}
+		release()
+		eventually(t, "the suspicion ends", func() bool { return !f.group.MayHaveForgotten() })
+	})
+}
+
 // TestEntryUnsyncedOnLeaderIsCommittedBySuccessor stalls the leader's sync for the rest of its term. The followers
 // already have the entry, so the next leader commits it.
 func TestEntryUnsyncedOnLeaderIsCommittedBySuccessor(t *testing.T) {
@@ -228,7 +252,7 @@ func TestReplicationResumesAfterAFailedPipelinedRequest(t *testing.T) {
 	})
 }
 
-// TestFormerLeaderEntersNoTermDuringItsSync checks rule S3. In the next term, Raft would acknowledge the entry without storing it again.
+// TestFormerLeaderEntersNoTermDuringItsSync checks rule S4. In the next term, Raft would acknowledge the entry without storing it again.
 func TestFormerLeaderEntersNoTermDuringItsSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, voters := diskVoters(t, 0, 0, 0)
@@ -249,7 +273,9 @@ func TestFormerLeaderEntersNoTermDuringItsSync(t *testing.T) {
 
 func TestFailedSyncOfTheLeaderCountsNoAcknowledgement(t *testing.T) {
 	c := newTestConfirmer(t, voter("self"), voter("a"))
-	c.followers.leaderSync.start(11, func() error { return aof.ErrDead })
+	go c.followers.logSync.run()
+	defer c.followers.logSync.close()
+	c.followers.logSync.start(11, func() error { return aof.ErrDead })
 	for _, path := range allPaths {
 		x := exchange{path: path, request: entryRequest()}
 		err := c.followers.get("a").acknowledged(&x, &raft.AppendEntriesResponse{Term: 3, Success: true}, nil, nil)

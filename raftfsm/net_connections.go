@@ -49,11 +49,6 @@ type Network struct {
 	resolve func(raft.ServerID) raft.ServerAddress
 	address raft.ServerAddress
 	stream  *streamLayer
-	timeout time.Duration
-
-	pipelines  net.Listener  // see net_pipeline.go
-	requests   chan raft.RPC // see Consumer
-	goroutines sync.WaitGroup
 }
 
 var (
@@ -62,12 +57,14 @@ var (
 )
 
 // pooledConns is the number of idle connections kept per replica: one for Raft's heartbeats and one for leadership
-// probes. A pipeline has its own connection.
+// probes.
 const pooledConns = 2
+
+const defaultNetworkTimeout = 2 * time.Second
 
 // NewNetwork returns a transport that accepts connections immediately, so its group should be opened soon afterwards.
 func NewNetwork(o NetworkOptions) *Network {
-	orDefault(&o.Timeout, 2*time.Second)
+	orDefault(&o.Timeout, defaultNetworkTimeout)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -81,18 +78,12 @@ func NewNetwork(o NetworkOptions) *Network {
 		Timeout: o.Timeout,
 		Logger:  newRaftLogger(o.Logger.With("shard", o.Group)),
 	}
-	n := &Network{
+	return &Network{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(config),
 		resolve:          o.Resolve,
 		address:          o.Address,
 		stream:           s,
-		timeout:          o.Timeout,
-		pipelines:        o.Endpoint.Serve(peer.Service{Kind: peer.Entries, Group: service.Group}),
-		requests:         make(chan raft.RPC),
 	}
-	n.goroutines.Go(n.relayRequests)
-	n.goroutines.Go(n.acceptPipelines)
-	return n
 }
 
 // LocalAddr returns this node's advertised address, which may differ from its listen address.
@@ -105,10 +96,9 @@ func (n *Network) EncodePeer(_ raft.ServerID, a raft.ServerAddress) []byte { ret
 // Close fails the RPCs in flight, closes all connections and waits for the transport to release them.
 // NetworkTransport.Close alone would leave pooled and inbound connections open.
 func (n *Network) Close() error {
-	err := errors.Join(n.NetworkTransport.Close(), n.pipelines.Close())
+	err := n.NetworkTransport.Close()
 	n.CloseStreams()
 	n.stream.closeConns()
-	n.goroutines.Wait()
 	return err
 }
 
@@ -239,10 +229,8 @@ func (s *streamLayer) isConnectedLocked(id raft.ServerID) bool {
 }
 
 // Accept returns the next connection.
-func (s *streamLayer) Accept() (net.Conn, error) { return s.acceptFrom(s.Listener) }
-
-func (s *streamLayer) acceptFrom(l net.Listener) (net.Conn, error) {
-	c, err := l.Accept()
+func (s *streamLayer) Accept() (net.Conn, error) {
+	c, err := s.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
@@ -251,13 +239,9 @@ func (s *streamLayer) acceptFrom(l net.Listener) (net.Conn, error) {
 
 // Dial connects to the same group of another node.
 func (s *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	return s.dial(to, timeout, s.service)
-}
-
-func (s *streamLayer) dial(to raft.ServerAddress, timeout time.Duration, service peer.Service) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
-	c, err := dialReplica(ctx, s.endpoint, to, service)
+	c, err := dialReplica(ctx, s.endpoint, to, s.service)
 	if err != nil {
 		return nil, err
 	}

@@ -227,11 +227,6 @@ func TestMessagesToWrongNodeIDAreRejected(t *testing.T) {
 			errs = append(errs, n.RequestPreVote(id, at, &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{}))
 			errs = append(errs, n.TimeoutNow(id, at, &raft.TimeoutNowRequest{}, &raft.TimeoutNowResponse{}))
 			errs = append(errs, n.InstallSnapshot(id, at, &raft.InstallSnapshotRequest{}, &raft.InstallSnapshotResponse{}, strings.NewReader("")))
-			pipeline, err := n.AppendEntriesPipeline(id, at)
-			if err == nil {
-				err = pipeline.Close()
-			}
-			errs = append(errs, err)
 			snapshots, err := DialSnapshots(here, 3, resolve)(t.Context(), id, at)
 			if err == nil {
 				err = snapshots.Close()

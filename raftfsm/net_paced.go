@@ -12,20 +12,15 @@ import (
 // uses the same timeout for a heartbeat as for half a gigabyte. pacedConn adds the time that the message takes on the
 // slowest link and disk that count as healthy. On a slower link, the deadlines keep moving for as long as bytes arrive.
 //
-// Message boundaries are inferred from the deadline calls. Outside a pipeline, the transport calls SetDeadline before
-// each message. In a pipeline, it calls SetWriteDeadline before each message, and SetReadDeadline before it reads the
-// next response.
+// The transport calls SetDeadline before each message.
 type pacedConn struct {
 	net.Conn
 
-	mu             lock.Leaf
-	baseDeadline   time.Time // unextended deadline of the message being written
-	coversResponse bool      // the deadline applies to the response too (not a pipeline)
-	messageSizes   []int     // sizes of messages whose responses are not yet awaited; the last is being written
-
-	readDeadline, writeDeadline time.Time // as set on the connection
-	moving                      struct {
-		until            time.Time   // no deadline is earlier
+	mu           lock.Leaf
+	baseDeadline time.Time // unextended deadline of the current message
+	messageSize  int       // so far
+	deadline     time.Time // as set on the connection
+	moving       struct {
 		timer            *time.Timer // runs checkProgress; nil unless a large message is on its way
 		writing          bool
 		written, arrived int // bytes so far; arrived is as of the latest check
@@ -48,49 +43,17 @@ const smallMessage = 64 << 10
 func (c *pacedConn) SetDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.baseDeadline, c.coversResponse, c.messageSizes, c.moving.until = t, true, []int{0}, time.Time{}
-	return c.setDeadlinesLocked(t, t)
+	c.baseDeadline, c.messageSize, c.deadline = t, 0, t
+	return c.Conn.SetDeadline(t)
 }
 
-// SetWriteDeadline starts a new pipelined message and sets the deadline for sending it.
-func (c *pacedConn) SetWriteDeadline(t time.Time) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.coversResponse {
-		c.coversResponse, c.messageSizes = false, nil
+// postponeLocked moves the deadline to t, unless it is later.
+func (c *pacedConn) postponeLocked(t time.Time) error {
+	if c.deadline.IsZero() || !t.After(c.deadline) {
+		return nil
 	}
-	c.baseDeadline, c.messageSizes = t, append(c.messageSizes, 0)
-	return c.setDeadlinesLocked(c.readDeadline, t)
-}
-
-// SetReadDeadline sets the deadline for the next pipelined response, extended for the size of its request.
-func (c *pacedConn) SetReadDeadline(t time.Time) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.messageSizes) > 0 {
-		if n := c.messageSizes[0]; n > smallMessage {
-			t = t.Add(extraTime(n))
-		}
-		c.messageSizes = c.messageSizes[1:]
-	}
-	return c.setDeadlinesLocked(t, c.writeDeadline)
-}
-
-// setDeadlinesLocked sets both deadlines, but to no earlier than moving.until.
-func (c *pacedConn) setDeadlinesLocked(read, write time.Time) (err error) {
-	notEarlier := func(t time.Time) time.Time {
-		if !t.IsZero() && t.Before(c.moving.until) {
-			return c.moving.until
-		}
-		return t
-	}
-	if read = notEarlier(read); !read.Equal(c.readDeadline) {
-		c.readDeadline, err = read, c.Conn.SetReadDeadline(read)
-	}
-	if write = notEarlier(write); !write.Equal(c.writeDeadline) && err == nil {
-		c.writeDeadline, err = write, c.Conn.SetWriteDeadline(write)
-	}
-	return err
+	c.deadline = t
+	return c.Conn.SetDeadline(t)
 }
 
 // Write extends the deadline for b and writes it as part of the current message.
@@ -117,12 +80,8 @@ func (c *pacedConn) Write(b []byte) (written int, err error) {
 func (c *pacedConn) extendDeadline(more int) (large bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	last := len(c.messageSizes) - 1
-	if last < 0 {
-		return false, nil
-	}
-	c.messageSizes[last] += more
-	size, m := c.messageSizes[last], &c.moving
+	c.messageSize += more
+	size, m := c.messageSize, &c.moving
 	if size <= smallMessage {
 		return false, nil
 	}
@@ -130,11 +89,7 @@ func (c *pacedConn) extendDeadline(more int) (large bool, err error) {
 		m.timer, m.largest = time.AfterFunc(progressInterval, c.checkProgress), 0
 	}
 	m.writing, m.largest = more > 0, max(m.largest, size)
-	until := c.baseDeadline.Add(extraTime(size))
-	if c.coversResponse {
-		return true, c.setDeadlinesLocked(until, until)
-	}
-	return true, c.setDeadlinesLocked(c.readDeadline, until)
+	return true, c.postponeLocked(c.baseDeadline.Add(extraTime(size)))
 }
 
 const (
@@ -154,8 +109,8 @@ func (c *pacedConn) checkProgress() {
 	defer c.mu.Unlock()
 	m := &c.moving
 	if arrived := m.written - queued; arrived != m.arrived {
-		m.arrived, m.until = arrived, systemTime().Add(progressGrace+time.Duration(m.largest)*time.Second/diskwatch.MinRate)
-		_ = c.setDeadlinesLocked(c.readDeadline, c.writeDeadline) // it fails once the connection is closed
+		m.arrived = arrived
+		_ = c.postponeLocked(systemTime().Add(progressGrace + time.Duration(m.largest)*time.Second/diskwatch.MinRate)) // it fails once the connection is closed
 	}
 	if m.writing || queued > 0 {
 		m.timer.Reset(progressInterval)

@@ -52,16 +52,13 @@ func (n *network) dial(from raft.ServerAddress) SnapshotDialer {
 // received copies a request, as a network does. The receiver changes it, and Raft's in-memory transport passes the sender's own.
 func received(q *raft.AppendEntriesRequest) *raft.AppendEntriesRequest { return new(*q) }
 
-// faultyTransport is one replica's connection to a network. It has no pipelines, so all entries go through
-// AppendEntries.
+// faultyTransport is one replica's connection to a network. Without withLinks, all entries go through AppendEntries.
 type faultyTransport struct {
 	*raft.InmemTransport
 	net *network
 }
 
-func (w *faultyTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
-	return nil, raft.ErrPipelineReplicationNotSupported
-}
+func (w *faultyTransport) faults() *faultyTransport { return w }
 
 func (w *faultyTransport) isCut(to raft.ServerAddress) bool {
 	w.net.mu.Lock()

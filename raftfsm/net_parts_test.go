@@ -4,6 +4,7 @@ import (
 	"net"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -129,50 +130,29 @@ func TestTransportReportsPartialDeliveryToRaft(t *testing.T) {
 	}
 }
 
-// fakeFollowerPipeline is a pipeline to a fakeFollower. The test decides when responses are delivered.
-type fakeFollowerPipeline struct {
-	fakePipeline
-	follower *fakeFollower
-	sent     []fakeFuture
-}
-
-func (r *fakeFollowerPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	var err error
-	if a.Success, err = r.follower.receive(q); err != nil {
-		return nil, err
-	}
-	r.sent = append(r.sent, fakeFuture{q, a, nil})
-	return r.sent[len(r.sent)-1], nil
-}
-
-// TestPipelineSplitsLargeRequests also checks that Raft receives the response to every part.
-func TestPipelineSplitsLargeRequests(t *testing.T) {
-	c := newTestConfirmer(t, voter("self"), voter("a"))
-	inner := &fakeFollowerPipeline{fakePipeline: fakePipeline{answers: make(chan raft.AppendFuture)}, follower: newFakeFollower(t)}
-	p := c.pipelineTo("a", inner)
-	defer func() { _ = p.Close() }()
-	q := appendRequest(halfPart, halfPart, halfPart, halfPart, 1)
-	if _, err := p.AppendEntries(q, &raft.AppendEntriesResponse{}); err != nil || len(q.Entries) != 5 {
-		t.Fatal(err, len(q.Entries))
-	}
-	if !slices.Equal(inner.follower.counts, []int{2, 2, 1}) {
-		t.Fatal(inner.follower.counts)
-	}
-	inner.sent[2].a.Success = false
-	for _, f := range inner.sent { // Raft receives each response
-		inner.answers <- f
-		if got := <-p.Consumer(); got != raft.AppendFuture(f) {
-			t.Fatal("got the response to a different request")
+// TestLargeRequestWaitsForThePipeline also checks that Raft receives its response, for the parts that were sent.
+func TestLargeRequestWaitsForThePipeline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTestConfirmer(t, voter("self"), voter("a")).pipelineTo("a")
+		p.sendAlone = func(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
+			q.Entries, a.Success = q.Entries[:2], true
+			return nil
 		}
-	}
-	q = appendRequest(halfPart, halfPart, halfPart)
-	q.PrevLogEntry, q.PrevLogTerm = 15, 3
-	for i, l := range q.Entries {
-		l.Index = 16 + uint64(i)
-	}
-	if _, err := p.AppendEntries(q, &raft.AppendEntriesResponse{}); err != nil || len(q.Entries) != 2 {
-		t.Fatal("the pipeline must stop after one part once responses are no longer consumed: ", err, len(q.Entries))
-	}
+		small, err := p.AppendEntries(appendRequest(1), new(raft.AppendEntriesResponse))
+		must(t, err)
+		large := appendRequest(halfPart, halfPart, halfPart)
+		go func() {
+			_, err := p.AppendEntries(large, new(raft.AppendEntriesResponse))
+			must(t, err)
+		}()
+		if synctest.Wait(); len(p.Consumer()) > 0 {
+			t.Fatal("the large request has overtaken the small one")
+		}
+		p.respondTo(small, raft.AppendEntriesResponse{Term: 3, Success: true})
+		if f := <-p.Consumer(); f.Request() != large || len(large.Entries) != 2 || !f.Response().Success || len(p.slots) > 0 {
+			t.Errorf("Raft reads %+v for %d entries, and %d slots stay taken", f.Response(), len(large.Entries), len(p.slots))
+		}
+	})
 }
 
 // TestIncomingQueueIsBoundedInBytes checks that one oversized request is queued, and a second fails with errQueueFull.
@@ -186,6 +166,19 @@ func TestIncomingQueueIsBoundedInBytes(t *testing.T) {
 	}
 	if err := <-errs; err == nil || err.Error() != errQueueFull.Error() {
 		t.Fatal(err)
+	}
+}
+
+func TestIncomingQueueForgetsTheBytesThatRaftHasTaken(t *testing.T) {
+	s, _ := newTestSentry(t)
+	large := &raft.AppendEntriesRequest{Entries: []*raft.Log{{Data: make([]byte, maxQueuedRPCBytes/3)}}}
+	for i := range 10 {
+		for range 1 + i%2 {
+			must(t, s.inbox.add(withoutResponse(large)))
+		}
+		for len(s.Consumer()) > 0 {
+			<-s.Consumer()
+		}
 	}
 }
 
@@ -239,14 +232,4 @@ func TestLargeMessagesExtendDeadlines(t *testing.T) {
 	_ = c.SetDeadline(at(100))
 	write(100)
 	wantDeadlines("a heartbeat after it", 100, 100)
-	_ = c.SetWriteDeadline(at(200))
-	write(16 << 20)
-	wantDeadlines("the first of a pipeline", 100, 200+1+16)
-	_ = c.SetWriteDeadline(at(201))
-	write(1)
-	wantDeadlines("the second", 100, 201)
-	_ = c.SetReadDeadline(at(300))
-	wantDeadlines("the first answer", 300+1+16, 201)
-	_ = c.SetReadDeadline(at(400))
-	wantDeadlines("the second answer", 400, 201)
 }

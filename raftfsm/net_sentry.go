@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -34,6 +35,7 @@ import (
 //   - After the loss of a leader, a better candidate refuses the pre-vote of a worse one (election_campaign.go).
 //   - A replica with many entries to apply learns of commits in steps, so that Raft can still vote and store entries
 //     (log_backlog.go).
+//   - Entries are acknowledged only once they are synced (log_sync.go).
 //   - A halted replica learns of no commits (repair.go).
 //   - With lease reads, the response to a heartbeat carries a promise not to vote (lease_promise.go).
 //
@@ -43,13 +45,11 @@ type sentry struct {
 	host   sentryHost
 	health nodeHealth
 	fence  termFence
-	inbox  chan raft.RPC
+	inbox  *inbox
 
-	lossGuard  *lossGuard // nil before start
-	damage     *damageState
+	lossGuard  *lossGuard     // nil before start
 	promises   *promiseKeeper // nil unless lease reads are on, or were in the previous run
-	readClient *readClient    // nil without Options.Reads
-	newCommit  chan struct{}  // a commit index has arrived on the read link
+	readClient *readClient    // nil without Options.Link
 	ballots    ballots
 	backlog    backlog
 	lastLeader atomic.Pointer[observedLeader]
@@ -68,19 +68,12 @@ type sentryHost interface {
 	reviewPreVote(q *raft.RequestPreVoteRequest, granted bool) bool
 	noteVoteRequest(*raft.RequestVoteRequest)
 	checkLeaderMessage(*raft.AppendEntriesRequest) error
+	awaitSync(index uint64, stop <-chan struct{}) error
 }
 
 var (
-	errStale     = errors.New("the message is from another term")
-	errStopped   = errors.New("the replica is being stopped")
-	errQueueFull = errors.New("the replica has too many queued messages")
-)
-
-// maxQueuedRPCs and maxQueuedRPCBytes limit the incoming messages that wait for Raft; a single message may exceed the
-// byte limit. The queue needs a limit because a peer whose request times out reconnects and sends another.
-const (
-	maxQueuedRPCs     = 64
-	maxQueuedRPCBytes = 64 << 20
+	errStale   = errors.New("the message is from another term")
+	errStopped = errors.New("the replica is being stopped")
 )
 
 // observedLeader is the leader with the highest term that has sent a message. Raft may not have processed the message.
@@ -88,12 +81,13 @@ type observedLeader struct {
 	term    uint64
 	id      raft.ServerID
 	address raft.ServerAddress
+	header  raft.RPCHeader // of its messages
 }
 
 // start connects the sentry to its group and starts receiveLoop. It must be called before any message is sent or
 // received.
 func (s *sentry) start(g *Group) {
-	s.lossGuard, s.damage = g.lossGuard, &g.damage
+	s.lossGuard = g.lossGuard
 	s.ballots.otherVoters = func() (n int) {
 		for _, server := range g.latestConfiguration().Servers {
 			if server.Suffrage == raft.Voter && server.ID != g.opts.ID {
@@ -102,7 +96,7 @@ func (s *sentry) start(g *Group) {
 		}
 		return n
 	}
-	s.backlog.opts, s.backlog.uptime, s.backlog.running = &g.opts, g.opts.Uptime, g.running.Load
+	s.backlog.opts, s.backlog.uptime, s.backlog.running, s.backlog.damage = &g.opts, g.opts.Uptime, g.running.Load, &g.damage
 	s.ballots.timeout, s.ballots.stop = g.opts.Timeouts.Election, s.stop
 	s.ballots.onUnanimous = func() {
 		g.opts.Logger.Error("voters of this shard have lost power together and may have lost the most recently acknowledged writes; "+
@@ -113,14 +107,16 @@ func (s *sentry) start(g *Group) {
 
 // newSentry returns a sentry that is ready for start.
 func newSentry(inner Transport, host sentryHost, health nodeHealth) *sentry {
-	s := &sentry{inner: inner, host: host, health: health, inbox: make(chan raft.RPC), newCommit: make(chan struct{}, 1), stop: make(chan struct{})}
+	s := &sentry{inner: inner, host: host, health: health, stop: make(chan struct{})}
 	s.backlog = backlog{opts: &Options{}, running: func() *instance { return nil }, uptime: func() time.Duration { return 0 }}
+	s.inbox = newInbox(&s.backlog)
 	return s
 }
 
 // close closes the underlying transport and waits for the sentry's goroutines.
 func (s *sentry) close() error {
 	close(s.stop)
+	s.inbox.close()
 	var err error
 	if c, ok := s.inner.(io.Closer); ok {
 		err = c.Close()
@@ -129,71 +125,26 @@ func (s *sentry) close() error {
 	return err
 }
 
-// receiveLoop checks incoming messages and queues them for Raft, so that it keeps receiving while Raft is busy. It also
-// polls the backlog and injects the messages that release its steps. It runs until close.
+// receiveLoop checks the messages of Raft's transport and queues them, and polls the backlog. It runs until close.
 func (s *sentry) receiveLoop() {
-	var waiting []raft.RPC
-	var sizes []int // recorded separately, since the sender may reuse a message after the response
-	bytes := 0      // the sum of sizes
-	pollTimer := time.NewTimer(backlogPollInterval)
-	defer pollTimer.Stop()
-	timerArmed := true // the timer is armed
+	defer s.inbox.poll.Stop()
 	for {
-		if !timerArmed && s.backlog.needsPoll() {
-			pollTimer.Reset(backlogPollInterval)
-			timerArmed = true
-		}
-		var inbox chan<- raft.RPC
-		var next raft.RPC
-		newCommit := s.newCommit
-		if len(waiting) > 0 {
-			inbox, next, newCommit = s.inbox, waiting[0], nil
-		}
 		select {
 		case rpc := <-s.inner.Consumer():
-			n, err := rpcBytes(rpc), error(errQueueFull)
-			if len(waiting) < maxQueuedRPCs && (bytes == 0 || bytes+n <= maxQueuedRPCBytes) {
-				err = s.checkIncoming(rpc.Command)
+			err := s.checkIncoming(rpc.Command)
+			if err == nil {
+				rpc = s.amendResponse(identifyCandidate(rpc))
+				err = s.inbox.add(rpc)
 			}
 			if err != nil {
 				rpc.Respond(emptyResponse(rpc.Command), err)
-				continue
 			}
-			bytes += n
-			waiting, sizes = append(waiting, s.amendResponse(identifyCandidate(rpc))), append(sizes, n)
-		case <-pollTimer.C:
-			timerArmed = false
-			if s.host.hasLostLeader() { // Raft would take a step for a sign of life
-				continue
-			}
-			if m := s.backlog.poll(len(waiting)); m != nil {
-				waiting, sizes = append(waiting, raft.RPC{Command: m, RespChan: make(chan raft.RPCResponse, 1)}), append(sizes, 0)
-			}
-		case <-newCommit:
-			if s.host.hasLostLeader() { // the message would count as a sign of life
-				continue
-			}
-			if m := s.readClient.commitMessage(); m != nil && s.checkIncoming(m) == nil {
-				waiting, sizes = append(waiting, raft.RPC{Command: m, RespChan: make(chan raft.RPCResponse, 1)}), append(sizes, 0)
-			}
-		case inbox <- next:
-			bytes -= sizes[0]
-			waiting, sizes = slices.Delete(waiting, 0, 1), slices.Delete(sizes, 0, 1)
+		case <-s.inbox.poll.C:
+			s.inbox.pollBacklog(!s.host.hasLostLeader())
 		case <-s.stop:
-			for _, rpc := range waiting {
-				rpc.Respond(emptyResponse(rpc.Command), errStopped)
-			}
 			return
 		}
 	}
-}
-
-// rpcBytes returns the size of the entries in a message.
-func rpcBytes(rpc raft.RPC) int {
-	if m, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-		return totalEntryBytes(m.Entries)
-	}
-	return 0
 }
 
 // emptyResponse returns the response value to send along with an error. Raft's in-memory transport inspects the value
@@ -203,18 +154,6 @@ func emptyResponse(command any) any {
 		return &raft.AppendEntriesResponse{}
 	}
 	return nil
-}
-
-// deliver blocks until Raft takes the message. If the sentry closes first, it responds with errStopped and returns
-// false.
-func (s *sentry) deliver(rpc raft.RPC) bool {
-	select {
-	case s.inbox <- rpc:
-		return true
-	case <-s.stop:
-		rpc.Respond(emptyResponse(rpc.Command), errStopped)
-		return false
-	}
 }
 
 // checkIncoming applies the checks listed on sentry to a request. It may modify the request, and returns an error if
@@ -230,14 +169,7 @@ func (s *sentry) checkIncoming(command any) error {
 			m.LeaderCommitIndex = last
 		}
 		s.observeLeader(m)
-		if err := s.host.checkLeaderMessage(m); err != nil {
-			return err
-		}
-		if s.damage.isHalted() {
-			m.LeaderCommitIndex = 0
-			s.backlog.clearHeld()
-		}
-		s.backlog.limitCommitIndex(m)
+		return s.host.checkLeaderMessage(m)
 	case *raft.RequestPreVoteRequest:
 		if !s.host.electionCondition().MayVote() {
 			return errAbstains
@@ -278,7 +210,8 @@ func (s *sentry) observeLeader(m *raft.AppendEntriesRequest) {
 	s.lossGuard.observeLeader(m)
 	s.host.noteLeader(m.Term)
 	if known := s.lastLeader.Load(); known == nil || known.term < m.Term {
-		s.lastLeader.Store(&observedLeader{m.Term, raft.ServerID(m.ID), s.inner.DecodePeer(m.Addr)})
+		header := raft.RPCHeader{ProtocolVersion: m.ProtocolVersion, ID: bytes.Clone(m.ID), Addr: bytes.Clone(m.Addr)}
+		s.lastLeader.Store(&observedLeader{m.Term, raft.ServerID(m.ID), s.inner.DecodePeer(m.Addr), header})
 		s.readClient.leaderMayHaveChanged()
 		s.host.noteNewLeader()
 	}
@@ -299,8 +232,27 @@ func identifyCandidate(rpc raft.RPC) raft.RPC {
 func (s *sentry) amendResponse(rpc raft.RPC) raft.RPC {
 	rpc = s.promiseIfHeartbeat(rpc)
 	rpc = s.markIfSuspect(rpc)
-	rpc = s.markIfShortOfSpace(rpc)
+	if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+		last := lastIndexOf(q)
+		return s.interceptResponse(rpc, func(r raft.RPCResponse) raft.RPCResponse { return s.finishAppend(last, r) })
+	}
 	return s.reviewIfPreVote(rpc)
+}
+
+// finishAppend returns the response that the leader gets to a request that ends at the given index. It waits for the sync (rule S1
+// of log_sync.go), and reports a shortage of disk space.
+func (s *sentry) finishAppend(lastIndex uint64, r raft.RPCResponse) raft.RPCResponse {
+	if err := s.host.awaitSync(lastIndex, s.stop); err != nil {
+		return raft.RPCResponse{Response: new(raft.AppendEntriesResponse), Error: err}
+	}
+	if s.health.isShortOfSpace() {
+		r.Response = withSpaceShortage(r.Response)
+	}
+	return r
+}
+
+func (g *Group) awaitSync(index uint64, stop <-chan struct{}) error {
+	return g.followers.logSync.await(index, stop)
 }
 
 // reviewIfPreVote returns rpc, arranging for its response to pass Group.reviewPreVote if it is a pre-vote request.
@@ -342,12 +294,19 @@ func (s *sentry) promiseIfHeartbeat(rpc raft.RPC) raft.RPC {
 
 // rewriteResponse returns a copy of rpc whose response passes through rewrite.
 func (s *sentry) rewriteResponse(rpc raft.RPC, rewrite func(response any) any) raft.RPC {
+	return s.interceptResponse(rpc, func(r raft.RPCResponse) raft.RPCResponse {
+		return raft.RPCResponse{Response: rewrite(r.Response), Error: r.Error}
+	})
+}
+
+// interceptResponse is rewriteResponse for a function that may block, and may change the error.
+func (s *sentry) interceptResponse(rpc raft.RPC, rewrite func(raft.RPCResponse) raft.RPCResponse) raft.RPC {
 	answer, asker := make(chan raft.RPCResponse, 1), rpc
 	rpc.RespChan = answer
 	s.goroutines.Go(func() {
 		select {
 		case a := <-answer:
-			asker.Respond(rewrite(a.Response), a.Error)
+			asker.RespChan <- rewrite(a)
 		case <-s.stop:
 			asker.Respond(emptyResponse(asker.Command), errStopped)
 		}
@@ -365,7 +324,9 @@ func (s *sentry) SetHeartbeatHandler(handle func(raft.RPC)) {
 			s.backlog.noteLeaderMessage(0)
 		}
 		if !ok || !s.fence.runInTerm(m.Term, func() { s.handleHeartbeat(rpc, handle) }) {
-			s.deliver(rpc)
+			if err := s.inbox.add(rpc); err != nil {
+				rpc.Respond(emptyResponse(rpc.Command), err)
+			}
 			return
 		}
 		if len(rpc.RespChan) == 0 { // Raft has stopped and will not respond
@@ -405,8 +366,8 @@ func (s *sentry) startElection(self raft.ServerID) error {
 // callRaft delivers a request to the local Raft instance, without any check, and waits for its response.
 func (s *sentry) callRaft(command any) error {
 	answer := make(chan raft.RPCResponse, 1)
-	if !s.deliver(raft.RPC{Command: command, RespChan: answer}) {
-		return errStopped
+	if err := s.inbox.addOwn(raft.RPC{Command: command, RespChan: answer}); err != nil {
+		return err
 	}
 	select {
 	case a := <-answer:
@@ -417,7 +378,7 @@ func (s *sentry) callRaft(command any) error {
 }
 
 // Consumer returns the channel from which Raft reads checked messages.
-func (s *sentry) Consumer() <-chan raft.RPC { return s.inbox }
+func (s *sentry) Consumer() <-chan raft.RPC { return s.inbox.rpcs }
 
 // LocalAddr returns this replica's address.
 func (s *sentry) LocalAddr() raft.ServerAddress { return s.inner.LocalAddr() }

@@ -44,10 +44,6 @@ func (p *hookTransport) isCut(to raft.ServerID) bool {
 	return p.cut || p.cutFrom == to
 }
 
-func (p *hookTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
-	return nil, raft.ErrPipelineReplicationNotSupported
-}
-
 func (p *hookTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
 	a *raft.AppendEntriesResponse) error {
 	p.mu.Lock()
@@ -96,6 +92,7 @@ type healthyHost struct{}
 func (healthyHost) electionCondition() condition.Set                    { return 0 }
 func (healthyHost) hasLostLeader() bool                                 { return false }
 func (healthyHost) noteHeartbeat(*raft.AppendEntriesRequest)            {}
+func (healthyHost) awaitSync(uint64, <-chan struct{}) error             { return nil }
 func (healthyHost) noteNewLeader()                                      {}
 func (healthyHost) noteLeader(uint64)                                   {}
 func (healthyHost) noteVoteRequest(*raft.RequestVoteRequest)            {}
@@ -114,7 +111,7 @@ func newTestSentry(t *testing.T) (*sentry, *hookTransport) {
 			t.Error(err)
 		}
 	})
-	stable := fencedStable{NewMemoryStable().Group(7), &s.fence, new(leaderSync)}
+	stable := fencedStable{NewMemoryStable().Group(7), &s.fence, newLogSync()}
 	if err := stable.SetUint64(keyCurrentTerm, 5); err != nil {
 		t.Fatal(err)
 	}
@@ -250,7 +247,7 @@ func TestOnlyCurrentTermHeartbeatsUseFastPath(t *testing.T) {
 // handled. Raft would otherwise reset the term to 5 after voting in term 6.
 func TestTermCannotChangeDuringFastPathHeartbeat(t *testing.T) {
 	s, p := newTestSentry(t)
-	stable := fencedStable{NewMemoryStable().Group(7), &s.fence, new(leaderSync)}
+	stable := fencedStable{NewMemoryStable().Group(7), &s.fence, newLogSync()}
 	under, proceed := make(chan struct{}), make(chan struct{})
 	var order []string
 	s.SetHeartbeatHandler(func(rpc raft.RPC) {
@@ -295,7 +292,7 @@ func TestTermFenceAdoptsStoredTermOnRaftStart(t *testing.T) {
 	if err := disk.SetUint64(keyCurrentTerm, 8); err != nil { // while Raft was stopped
 		t.Fatal(err)
 	}
-	if _, err := (fencedStable{disk, &s.fence, new(leaderSync)}).GetUint64(keyCurrentTerm); err != nil {
+	if _, err := (fencedStable{disk, &s.fence, newLogSync()}).GetUint64(keyCurrentTerm); err != nil {
 		t.Fatal(err)
 	}
 	if !s.fence.runInTerm(8, func() {}) || s.fence.runInTerm(5, func() {}) {

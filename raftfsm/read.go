@@ -59,9 +59,9 @@ func (g *Group) ReadClock() int64 {
 	return max(estimate, g.opts.Engine.Clock())
 }
 
-// setUpReads creates both ends of the read links. It must be called before the sentry starts.
+// setUpReads creates both ends of the followers' streams. It must be called before the sentry starts.
 func (g *Group) setUpReads() {
-	if g.opts.Reads == nil {
+	if g.opts.Link == nil {
 		return
 	}
 	g.readClient, g.readServer = newReadClient(g), newReadServer(g)
@@ -73,7 +73,7 @@ func (g *Group) setUpReads() {
 // followerLeaseLength returns the length of a follower's lease, or 0 without such leases. It bounds the pause of writes
 // when a holder fails, and fits into the leader's own lease just before a heartbeat renews that.
 func (g *Group) followerLeaseLength() time.Duration {
-	if !g.opts.Reads.Leases || g.lease == nil {
+	if !g.opts.Link.Leases || g.lease == nil {
 		return 0
 	}
 	return g.opts.Timeouts.Heartbeat / 3
@@ -115,7 +115,7 @@ func (g *Group) summarize(i *instance, logs ...*raft.Log) {
 // announceable returns the part of a commit index that followers may learn (Q3). A leader that has stopped applying entries
 // never serves in its term again, and withholds nothing.
 func (g *Group) announceable(commit uint64) uint64 {
-	if g.opts.Reads == nil || g.damage.isHalted() {
+	if g.opts.Link == nil || g.damage.isHalted() {
 		return commit
 	}
 	return g.running.Load().summary.Announceable(commit, g.opts.Engine.AppliedIndex())

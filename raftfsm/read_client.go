@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/internal/backoff"
+	"github.com/larder-db/larder/internal/link"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm/condition"
 	"github.com/larder-db/larder/raftfsm/peer"
@@ -21,19 +22,19 @@ const (
 	readTickInterval = 40 * time.Millisecond
 	// readerIdleTimeout is how long a follower keeps doing so after its last read.
 	readerIdleTimeout = 5 * time.Second
-	// The delay between attempts to open a link doubles from minRedialDelay to maxRedialDelay. Each is shortened at
-	// random by up to half, because the links of all shards to a node fail together.
+	// The delay between attempts to open a stream doubles from minRedialDelay to maxRedialDelay. Each is shortened at
+	// random by up to half, because the streams of all shards to a node fail together.
 	minRedialDelay, maxRedialDelay = 50 * time.Millisecond, 2 * time.Second
 )
 
-// readClient is a follower's end of the link to its leader. On a nil readClient, admit and ask refuse all reads.
+// readClient is a follower's end of the stream to its leader. On a nil readClient, admit and ask refuse all reads.
 type readClient struct {
 	group       *Group
 	leaseLength time.Duration
 	newLeader   chan struct{} // makes run check for another leader
 	firstRead   chan struct{} // makes maintain start its ticks
 
-	linked      atomic.Bool  // mu.link is set
+	linked      atomic.Bool  // mu.stream is set; written under mu
 	active      atomic.Bool  // the follower has had readers within readerIdleTimeout; written under mu
 	clockOffset atomic.Int64 // reads.Follower.ClockOffset
 	clockUntil  atomic.Int64 // the uptime until which clockOffset is used
@@ -43,7 +44,7 @@ type readClient struct {
 
 	mu struct {
 		lock.Mutex[readClientLock]
-		link     *readLink // nil while there is none
+		stream   stream // the zero value while there is none
 		state    reads.Follower
 		lastRead time.Duration
 	}
@@ -52,6 +53,9 @@ type readClient struct {
 func newReadClient(g *Group) *readClient {
 	return &readClient{group: g, leaseLength: g.followerLeaseLength(), newLeader: make(chan struct{}, 1), firstRead: make(chan struct{}, 1)}
 }
+
+// isLinked reports whether the follower has a stream to its leader. c may be nil.
+func (c *readClient) isLinked() bool { return c != nil && c.linked.Load() }
 
 // needsKeys reports whether the keys of new entries are worth tracking.
 func (c *readClient) needsKeys() bool { return c.leaseLength > 0 && c.active.Load() }
@@ -67,7 +71,7 @@ func (c *readClient) now() reads.Time {
 
 // admit implements Group.AdmitRead on a follower.
 func (c *readClient) admit(arrived *time.Duration, e *reads.Evidence, keys reads.Keys) reads.Verdict {
-	if c == nil || !c.linked.Load() {
+	if !c.isLinked() {
 		return reads.Refused
 	}
 	g := c.group
@@ -119,14 +123,14 @@ func (c *readClient) tryAsk(done func(reads.Proof, bool)) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
-	if c.mu.link == nil || !c.mu.state.MayAsk(now.Uptime) {
+	if !c.linked.Load() || !c.mu.state.MayAsk(now.Uptime) {
 		return false
 	}
 	if c.mu.lastRead = now.Uptime; !c.active.Load() {
 		c.setActiveLocked(true)
 		wakeUp(c.firstRead)
 	}
-	c.mu.link.send(c.mu.state.Ask(now, c.term(), votes, done))
+	c.mu.stream.send(c.mu.state.Ask(now, c.term(), votes, done))
 	return true
 }
 
@@ -137,17 +141,17 @@ func (c *readClient) votes(s condition.Set) bool { return s.MayVoteInMajority() 
 
 func (c *readClient) setActiveLocked(on bool) {
 	c.active.Store(on)
-	c.group.opts.Reads.Host.CollectUsage(on)
+	c.group.opts.Link.Host.CollectUsage(on)
 }
 
-// leaderMayHaveChanged makes the client check whether its link leads to the current leader. c may be nil.
+// leaderMayHaveChanged makes the client check whether its stream leads to the current leader. c may be nil.
 func (c *readClient) leaderMayHaveChanged() {
 	if c != nil {
 		wakeUp(c.newLeader)
 	}
 }
 
-// run keeps a link to the current leader until the group closes.
+// run keeps a stream to the current leader until the group closes.
 func (c *readClient) run() {
 	g := c.group
 	var following *observedLeader
@@ -172,20 +176,17 @@ func (c *readClient) run() {
 	}
 }
 
-// startFollowing keeps a link to one leader until stop is called.
+// startFollowing keeps a stream to one leader until stop is called.
 func (c *readClient) startFollowing(leader *observedLeader) (stop func()) {
 	ctx, cancel := context.WithCancel(c.group.context)
 	var following sync.WaitGroup
 	following.Go(func() {
 		for delay := minRedialDelay; ctx.Err() == nil && leader.term >= c.term(); delay = backoff.Next(delay, minRedialDelay, maxRedialDelay) {
-			conn, err := c.group.opts.Reads.Dial(ctx, string(leader.id), string(leader.address))
-			if errors.Is(err, peer.ErrUnknownService) { // the leader has closed its replica
+			opened := c.group.Uptime()
+			if err := c.follow(ctx, leader); errors.Is(err, peer.ErrUnknownService) { // the leader runs 0.14.0, and gets all reads
 				return
-			}
-			if opened := c.group.Uptime(); err == nil {
-				if c.maintain(ctx, newReadLink(conn), leader.term); c.group.Uptime()-opened > maxRedialDelay {
-					delay = minRedialDelay
-				}
+			} else if err == nil && c.group.Uptime()-opened > maxRedialDelay {
+				delay = minRedialDelay
 			}
 			select {
 			case <-time.After(delay - time.Duration(c.group.opts.Random()%uint64(delay/2))):
@@ -199,18 +200,41 @@ func (c *readClient) startFollowing(leader *observedLeader) (stop func()) {
 	}
 }
 
-// maintain uses a link until it fails or ctx ends.
-func (c *readClient) maintain(ctx context.Context, link *readLink, term uint64) {
-	link.send(reads.Message{Kind: reads.Hello, Term: term, Data: []byte(c.group.opts.ID)})
+// follow opens a stream to a leader, and uses it until it ends or ctx does.
+func (c *readClient) follow(ctx context.Context, leader *observedLeader) error {
+	g, o := c.group, c.group.opts.Link
+	var appender *streamAppender
+	greeting := append(appendNumbers(nil, leader.term), g.opts.ID...)
+	s, err := o.Hub.Open(ctx, string(leader.id), string(leader.address), o.Service, greeting, func(s *link.Stream) link.Receiver {
+		appender = newStreamAppender(g.sentry, stream{s}, leader)
+		return func(message []byte) {
+			if len(message) > 0 && message[0] == kindRequest {
+				appender.receive(message)
+			} else if m, ok := reads.ParseMessage(message); ok {
+				c.handle(stream{s}, leader.term, m)
+			} else {
+				s.Close()
+			}
+		}
+	})
+	if err != nil {
+		return err
+	}
+	defer s.Wait()
+	g.goroutines.Go(appender.run) // it may wait for a stalled disk, which must not delay the next stream
+	c.maintain(ctx, stream{s}, leader.term)
+	return nil
+}
+
+// maintain lets reads use a stream until it ends or ctx does, and then closes it.
+func (c *readClient) maintain(ctx context.Context, s stream, term uint64) {
 	c.mu.Lock()
-	c.mu.link, c.mu.state = link, reads.Follower{Term: term, LeaseLength: c.leaseLength}
+	c.mu.stream, c.mu.state = s, reads.Follower{Term: term, LeaseLength: c.leaseLength}
 	c.linked.Store(true)
 	c.resubscribeAt.Store(0)
 	c.mu.Unlock()
-	var running sync.WaitGroup
-	running.Go(func() { link.run(func(m reads.Message) { c.handle(link, term, m) }) })
-	defer running.Wait()
 	defer c.unlink()
+	c.advance() // a commit index may have arrived already
 	ticker := time.NewTicker(readTickInterval)
 	defer ticker.Stop()
 	for {
@@ -218,10 +242,10 @@ func (c *readClient) maintain(ctx context.Context, link *readLink, term uint64) 
 		case <-c.firstRead:
 			ticker.Reset(min(readTickInterval, c.group.opts.Timeouts.Heartbeat/10))
 		case <-ticker.C:
-			if !c.tick(link) {
+			if !c.tick(s) {
 				ticker.Stop()
 			}
-		case <-link.closed:
+		case <-s.Done():
 			return
 		case <-ctx.Done():
 			return
@@ -229,22 +253,23 @@ func (c *readClient) maintain(ctx context.Context, link *readLink, term uint64) 
 	}
 }
 
-// unlink returns the lease, closes the link and fails its requests.
+// unlink returns the lease, closes the stream and fails its requests.
 func (c *readClient) unlink() {
 	c.mu.Lock()
 	c.returnLeaseLocked()
-	c.mu.link.close()
-	c.mu.link = nil
+	c.mu.stream.Close()
+	c.mu.stream = stream{}
 	c.linked.Store(false)
 	c.setActiveLocked(false)
 	results := c.mu.state.Abandon()
 	c.mu.Unlock()
 	deliverResults(results)
+	c.group.watch.noteDisconnect()
 }
 
 func (c *readClient) returnLeaseLocked() {
 	if c.mu.state.ReturnLease() {
-		c.mu.link.send(reads.Message{Kind: reads.Return})
+		c.mu.stream.send(reads.Message{Kind: reads.Return})
 	}
 }
 
@@ -255,10 +280,10 @@ func deliverResults(results []reads.Result) {
 }
 
 // tick does the periodic work of a follower with readers, and reports whether it still has any.
-func (c *readClient) tick(link *readLink) (active bool) {
+func (c *readClient) tick(s stream) (active bool) {
 	g := c.group
 	c.advance()
-	usage, flags := g.opts.Reads.Host.TakeUsage(), g.electionCondition()
+	usage, flags := g.opts.Link.Host.TakeUsage(), g.electionCondition()
 	votes := c.votes(flags)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -267,25 +292,25 @@ func (c *readClient) tick(link *readLink) (active bool) {
 	switch {
 	case state.Unanswered(now.Uptime) > g.opts.Timeouts.Heartbeat, state.Term < c.term():
 		c.returnLeaseLocked()
-		link.close()
+		s.Close()
 	case !active, now.Uptime-c.mu.lastRead >= readerIdleTimeout, !flags.MayReadAsFollower(), !state.MayAsk(now.Uptime):
 		c.returnLeaseLocked()
 	case state.NeedsRenewal(now, votes):
-		link.send(state.Ask(now, c.term(), votes, nil))
+		s.send(state.Ask(now, c.term(), votes, nil))
 	}
 	if usage != nil {
-		link.send(reads.Message{Kind: reads.Usage, Data: usage})
+		s.sendIfIdle(reads.Message{Kind: reads.Usage, Data: usage})
 	}
 	c.setActiveLocked(active)
 	return active
 }
 
 // handle processes a message from the leader of the given term.
-func (c *readClient) handle(link *readLink, term uint64, m reads.Message) {
+func (c *readClient) handle(s stream, term uint64, m reads.Message) {
 	switch m.Kind {
 	case reads.Probe:
 		p := c.progress()
-		link.answer(reads.Message{Kind: reads.Echo, ID: m.ID, Term: c.term(), Index: p.Applied, Commit: p.Begun})
+		s.send(reads.Message{Kind: reads.Echo, ID: m.ID, Term: c.term(), Index: p.Applied, Commit: p.Begun})
 	case reads.Release:
 		c.handleRelease(reads.Position{Index: m.Commit, Term: term})
 	case reads.Uses:
@@ -296,7 +321,7 @@ func (c *readClient) handle(link *readLink, term uint64, m reads.Message) {
 		c.mu.Unlock()
 	case reads.Reply:
 		c.mu.Lock()
-		if c.mu.state.Receive(m, c.now()); m.Index != 0 && c.mu.link == link {
+		if c.mu.state.Receive(m, c.now()); m.Index != 0 && c.mu.stream == s {
 			c.clockOffset.Store(int64(c.mu.state.ClockOffset()))
 			c.clockUntil.Store(int64(c.group.Uptime() + readerIdleTimeout + c.leaseLength))
 		}
@@ -315,8 +340,8 @@ func (c *readClient) advance() {
 	}
 	g := c.group
 	i := g.running.Load()
-	if commit, _ := i.summary.Committed(); commit > i.raft.CommitIndex() {
-		wakeUp(g.sentry.newCommit)
+	if m := c.commitMessage(); m != nil {
+		g.sentry.inbox.addCommit(m)
 	}
 	if !c.active.Load() {
 		return
@@ -329,16 +354,16 @@ func (c *readClient) advance() {
 	deliverResults(results)
 }
 
-// commitMessage returns the message with which the leader would have sent the commit index that follows from the link.
-// It returns nil if Raft knows that index, or is being given commits in steps.
+// commitMessage returns the message with which the leader would have sent the commit index that follows from the stream.
+// It returns nil if Raft knows that index, is being given commits in steps, or would take the message for
+// a sign of life of a lost leader.
 func (c *readClient) commitMessage() *raft.AppendEntriesRequest {
 	s, i := c.group.sentry, c.group.running.Load()
 	commit, last := i.summary.Committed()
 	leader := s.lastLeader.Load()
 	if commit <= i.raft.CommitIndex() || leader.term != last.Term || c.term() != last.Term || i.context.Err() != nil ||
-		s.damage.isHalted() || s.backlog.holdingBack.Load() {
+		c.group.damage.isHalted() || s.backlog.holdingBack.Load() || c.group.hasLostLeader() {
 		return nil
 	}
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.id), Addr: s.EncodePeer(leader.id, leader.address)}
-	return &raft.AppendEntriesRequest{RPCHeader: header, Term: last.Term, PrevLogEntry: last.Index, PrevLogTerm: last.Term, LeaderCommitIndex: commit}
+	return &raft.AppendEntriesRequest{RPCHeader: leader.header, Term: last.Term, PrevLogEntry: last.Index, PrevLogTerm: last.Term, LeaderCommitIndex: commit}
 }

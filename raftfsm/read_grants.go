@@ -48,7 +48,7 @@ func (s *readServer) recallGrants() bool {
 	}
 	s.mu.Lock()
 	for _, f := range s.mu.followers {
-		f.send(reads.Message{Kind: reads.Recall})
+		f.stream.send(reads.Message{Kind: reads.Recall})
 	}
 	s.mu.Unlock()
 	return s.await(s.group.closing, s.mu.grants.Remaining)

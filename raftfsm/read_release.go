@@ -10,21 +10,28 @@ import (
 	"github.com/larder-db/larder/raftfsm/reads"
 )
 
-// A follower whose clients write asks its leader for releases, and applies an entry as soon as both have stored it. It can then
+// A follower whose clients write asks its leader for releases, and applies an entry as soon as both have synced it. It can then
 // answer the client one round trip before the leader's reply would arrive. Package reads has the rules, W1 to W4.
+//
+// A nearby follower gets no releases. They would save it little time, and cost a quarter of a write's CPU time: each takes a message
+// and a pass through the follower's Raft, and the follower could not be spare.
 
 const (
 	// subscriptionLength is how long a leader releases entries after a follower has asked for that.
 	subscriptionLength = time.Second
 	// subscriptionInterval is the minimum time between two such requests.
 	subscriptionInterval = subscriptionLength / 4
+	// defaultNearby is above the round trips within a data center, and below those between two.
+	defaultNearby = 250 * time.Microsecond
+	// nearbyLength is how long a follower counts as nearby after a short round trip. Load lengthens some, but distance all.
+	nearbyLength = 2 * time.Second
 )
 
 // RequestReleases makes this follower learn of commits without waiting for its leader, for about a second. It is cheap enough for
 // every forwarded write.
 func (g *Group) RequestReleases() {
 	c := g.readClient
-	if c == nil || !c.linked.Load() {
+	if !c.isLinked() {
 		return
 	}
 	now := g.Uptime()
@@ -34,8 +41,8 @@ func (g *Group) RequestReleases() {
 	c.resubscribeAt.Store(int64(now + subscriptionInterval))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.link != nil {
-		c.mu.link.send(reads.Message{Kind: reads.Subscribe})
+	if c.linked.Load() {
+		c.mu.stream.send(reads.Message{Kind: reads.Subscribe})
 	}
 }
 
@@ -51,7 +58,7 @@ func (c *readClient) handleRelease(p reads.Position) {
 func (c *readClient) progress() reads.Progress {
 	applied := c.group.opts.Engine.AppliedIndex() // before highestApplied, which follows it
 	applied = max(applied, c.highestApplied.Load())
-	return reads.Progress{Applied: applied, Begun: max(applied, c.group.LastIndex())}
+	return reads.Progress{Applied: applied, Begun: max(applied, c.group.storedIndex())}
 }
 
 // noteApplied is called after each entry.
@@ -61,16 +68,22 @@ func (c *readClient) noteApplied() {
 	}
 }
 
-// subscribe handles a follower's request for releases.
+// subscribe handles a follower's request for releases, and measures its distance.
 func (s *readServer) subscribe(f *linkedFollower) {
 	if !s.leaderState(f.id).MayRelease() { // the follower would cease to be spare for nothing
 		return
 	}
-	until := s.group.Uptime() + subscriptionLength
+	now := s.group.Uptime()
+	s.probe(f.id, f.term, now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f.readersUntil = max(f.readersUntil, until)
-	s.subscribedUntil.Store(int64(until))
+	f.subscribedUntil = now + subscriptionLength
+	s.subscribedUntil.Store(int64(f.subscribedUntil))
+}
+
+// needsReleases reports whether a follower has subscribed and is distant. The caller holds readServer.mu.
+func (f *linkedFollower) needsReleases(now time.Duration) bool {
+	return now < f.subscribedUntil && now >= f.nearbyUntil
 }
 
 // release is called once entries are durable, and before the next ones are appended. If they have forwarded calls, it releases them to the
@@ -81,6 +94,12 @@ func (s *readServer) release(logs []*raft.Log) {
 	if now >= time.Duration(s.subscribedUntil.Load()) || last.Type != raft.LogCommand || !slices.ContainsFunc(logs, hasTags) {
 		return
 	}
+	s.mu.Lock()
+	isNeeded := slices.ContainsFunc(s.mu.followers, func(f *linkedFollower) bool { return f.needsReleases(now) })
+	s.mu.Unlock()
+	if !isNeeded {
+		return
+	}
 	if l := s.leaderState(""); l.Term != last.Term || !l.MayRelease() {
 		return
 	}
@@ -88,10 +107,10 @@ func (s *readServer) release(logs []*raft.Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, f := range s.mu.followers {
-		if f.term == last.Term && now < f.readersUntil && isVoter(servers, f.id) && s.isResponsive(f, now) {
+		if f.term == last.Term && f.needsEntries(now) && isVoter(servers, f.id) && s.isResponsive(f, now) {
 			s.mu.releases.Add(f.linkID, reads.Position{Index: last.Index, Term: last.Term}, now)
 			s.hasReleased.Store(true)
-			f.send(reads.Message{Kind: reads.Release, Commit: last.Index})
+			f.stream.send(reads.Message{Kind: reads.Release, Commit: last.Index})
 		}
 	}
 }

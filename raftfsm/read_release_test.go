@@ -191,7 +191,7 @@ func TestFollowerAnswersWritesOnlyWithTheLeadersConsent(t *testing.T) {
 			if v := followers[0].readKeys(write); v != reads.Indexed {
 				t.Errorf("verdict %d, want a read index", v)
 			}
-			leader.readPort().needsWrites.Store(true)
+			leader.linkPort().needsWrites.Store(true)
 			time.Sleep(time.Millisecond)
 			if v, read := followers[0].readKeys(write), followers[0].followerRead(); v != reads.Refused || read == reads.Refused {
 				t.Errorf("verdicts %d for a write and %d for a read, want a refusal of only the write", v, read)

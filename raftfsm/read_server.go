@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"context"
-	"io"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/link"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm/reads"
 )
@@ -21,13 +21,13 @@ const (
 	maxQueuedUsage = 8
 )
 
-// readServer is the leader's end of the links from its followers.
+// readServer is the leader's end of the streams from its followers.
 type readServer struct {
 	group   *Group
 	leases  bool
 	usage   chan reads.Message // of the kinds Usage and Uses
 	notice  *time.Timer        // fires when the commit index is due for all followers
-	lastID  atomic.Uint64      // of links
+	lastID  atomic.Uint64      // of streams
 	changes atomic.Int32       // configuration changes in progress
 
 	subscribedUntil atomic.Int64 // the uptime until which a follower wants releases
@@ -42,20 +42,22 @@ type readServer struct {
 	}
 }
 
-// linkedFollower is the leader's state for one link.
+// linkedFollower is the leader's state for one stream.
 type linkedFollower struct {
-	*readLink
+	streamRequests
 	linkID uint64
 	id     raft.ServerID
 	term   uint64
 
 	// These fields are guarded by readServer.mu.
-	readersUntil time.Duration // uptime until which the follower counts as having readers or writers
-	leasedUntil  time.Duration // the approximate uptime at which its lease ends
-	readIndex    uint64        // the highest that it was sent
-	commit       uint64        // the highest that it was sent
-	probes       int           // unanswered ones
-	silentSince  time.Duration // since when a probe has been outstanding without any echo
+	readersUntil    time.Duration // uptime until which the follower counts as having readers
+	subscribedUntil time.Duration // likewise for wanting releases
+	nearbyUntil     time.Duration // likewise for being nearby
+	leasedUntil     time.Duration // the approximate uptime at which its lease ends
+	readIndex       uint64        // the highest that it was sent
+	commit          uint64        // the highest that it was sent
+	probes          int           // unanswered ones
+	silentSince     time.Duration // since when a probe has been outstanding without any echo
 }
 
 func newReadServer(g *Group) *readServer {
@@ -65,20 +67,16 @@ func newReadServer(g *Group) *readServer {
 	return s
 }
 
-// run serves the followers' links until the group closes.
+// run serves the followers' streams until the group closes.
 func (s *readServer) run() {
-	g, o := s.group, s.group.opts.Reads
+	g, o := s.group, s.group.opts.Link
 	var goroutines sync.WaitGroup
 	defer goroutines.Wait()
-	goroutines.Go(func() {
-		for {
-			conn, err := o.Listener.Accept()
-			if err != nil {
-				return
-			}
-			goroutines.Go(func() { s.serve(conn) })
-		}
-	})
+	defer o.Hub.Listen(o.Service, func(on *link.Stream, greeting []byte) link.Receiver {
+		f := s.register(stream{on}, greeting)
+		goroutines.Go(func() { s.awaitEnd(f) })
+		return func(message []byte) { s.receive(f, message) }
+	})()
 	goroutines.Go(func() { // ApplyUsage may wait for a long entry or the disk
 		for {
 			select {
@@ -94,7 +92,6 @@ func (s *readServer) run() {
 		case <-s.notice.C:
 			s.announceCommit(true)
 		case <-g.closing:
-			_ = o.Listener.Close()
 			return
 		}
 	}
@@ -109,7 +106,7 @@ func (s *readServer) queueUsage(m reads.Message) {
 }
 
 func (s *readServer) applyUsage(m reads.Message) {
-	switch host := s.group.opts.Reads.Host; {
+	switch host := s.group.opts.Link.Host; {
 	case m.Kind == reads.Uses:
 		host.ApplySharedUses(m.Data)
 	case s.group.CanRead():
@@ -126,41 +123,49 @@ func (g *Group) ShareUses(report []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, f := range s.mu.followers {
-		f.sendIfIdle(reads.Message{Kind: reads.Uses, Data: report})
+		f.stream.sendIfIdle(reads.Message{Kind: reads.Uses, Data: report})
 	}
 }
 
-// serve handles one link until it ends. A lease outlives its link, since the holder may not know of the failure.
-func (s *readServer) serve(conn io.ReadWriteCloser) {
-	f := &linkedFollower{readLink: newReadLink(conn), linkID: s.lastID.Add(1)}
-	defer context.AfterFunc(s.group.context, f.close)()
-	unnamed := time.AfterFunc(s.group.opts.Timeouts.Proof, f.close)
-	defer unnamed.Stop()
-	f.run(func(m reads.Message) {
-		if f.id != "" {
-			s.handle(f, m)
-		} else if m.Kind == reads.Hello && len(m.Data) > 0 && unnamed.Stop() {
-			f.id, f.term = raft.ServerID(m.Data), m.Term
-			s.register(f)
-		}
-	})
-	s.mu.Lock()
-	s.mu.followers = slices.DeleteFunc(s.mu.followers, func(other *linkedFollower) bool { return other == f })
-	s.mu.Unlock()
-	s.group.confirmer.probeAllOlderThan(0) // a confirmation may depend on a probe that was lost with the link
-}
-
-// register adds a link, and closes the follower's previous one and those of earlier terms.
-func (s *readServer) register(f *linkedFollower) {
+// register adds a stream, and closes the follower's previous one and those of earlier terms.
+func (s *readServer) register(on stream, greeting []byte) *linkedFollower {
+	f := &linkedFollower{streamRequests: streamRequests{stream: on}, linkID: s.lastID.Add(1)}
+	id, _ := cutNumbers(greeting, &f.term) // no replica has the empty ID
+	f.id = raft.ServerID(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.followers = append(slices.DeleteFunc(s.mu.followers, func(old *linkedFollower) bool {
 		obsolete := old.id == f.id || old.term < f.term
 		if obsolete {
-			old.close()
+			old.stream.Close()
 		}
 		return obsolete
 	}), f)
+	return f
+}
+
+// awaitEnd removes a stream once it has ended. A lease outlives its stream, since the holder may not know of the failure.
+func (s *readServer) awaitEnd(f *linkedFollower) {
+	defer context.AfterFunc(s.group.context, f.stream.Close)()
+	f.stream.Wait()
+	s.mu.Lock()
+	s.mu.followers = slices.DeleteFunc(s.mu.followers, func(other *linkedFollower) bool { return other == f })
+	s.mu.Unlock()
+	f.end()
+	s.group.confirmer.probeAllOlderThan(0) // a confirmation may depend on a probe that was lost with the stream
+}
+
+// requestsTo returns the requests on a follower's stream, or nil if it has none. s may be nil.
+func (s *readServer) requestsTo(id raft.ServerID) *streamRequests {
+	if s == nil {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f := s.findLocked(id); f != nil {
+		return &f.streamRequests
+	}
+	return nil
 }
 
 func (s *readServer) findLocked(id raft.ServerID) *linkedFollower {
@@ -170,6 +175,17 @@ func (s *readServer) findLocked(id raft.ServerID) *linkedFollower {
 		}
 	}
 	return nil
+}
+
+// receive handles a follower's message on the link's reader.
+func (s *readServer) receive(f *linkedFollower, message []byte) {
+	if len(message) > 0 && message[0] == kindResponse {
+		f.streamRequests.receive(message)
+	} else if m, ok := reads.ParseMessage(message); ok {
+		s.handle(f, m)
+	} else {
+		f.stream.Close()
+	}
 }
 
 func (s *readServer) handle(f *linkedFollower, m reads.Message) {
@@ -186,8 +202,12 @@ func (s *readServer) handle(f *linkedFollower, m reads.Message) {
 	case reads.Usage:
 		s.queueUsage(m)
 	case reads.Echo:
+		now := s.group.Uptime()
 		s.mu.Lock()
-		f.probes, f.silentSince = max(f.probes-1, 0), s.group.Uptime()
+		f.probes, f.silentSince = max(f.probes-1, 0), now
+		if now-time.Duration(m.ID) < s.group.opts.Timeouts.Nearby {
+			f.nearbyUntil = now + nearbyLength
+		}
 		s.mu.releases.NoteEcho(f.linkID, time.Duration(m.ID), reads.Progress{Applied: m.Index, Begun: m.Commit})
 		s.mu.Unlock()
 		if m.Term == f.term {
@@ -223,16 +243,16 @@ func (s *readServer) handleRequest(f *linkedFollower, m reads.Message) {
 	g := s.group
 	i := g.running.Load()
 	l := s.leaderState(f.id)
-	l.Serving = l.Serving && l.Term == f.term && g.running.Load() == i && !g.opts.Reads.Host.NeedsAllReads()
+	l.Serving = l.Serving && l.Term == f.term && g.running.Load() == i && !g.opts.Link.Host.NeedsAllReads()
 	refusal := reads.Message{Kind: reads.Reply, ID: m.ID}
 	switch l.Decide(m) {
 	case reads.Refused:
-		f.send(refusal)
+		f.stream.send(refusal)
 	case reads.Wait:
 		// The read index includes the released entries, so the reply need not wait for them.
 		g.confirmer.await(waiter{after: g.Uptime(), endsAtStall: true, done: func(err error) {
 			if err != nil {
-				f.send(refusal)
+				f.stream.send(refusal)
 			} else {
 				s.reply(i, f, refusal.ID, false) // a grant could overtake a Return
 			}
@@ -242,11 +262,11 @@ func (s *readServer) handleRequest(f *linkedFollower, m reads.Message) {
 	}
 }
 
-// reply sends a read index, and possibly a lease. It sends a refusal if the link's term has ended.
+// reply sends a read index, and possibly a lease. It sends a refusal if the stream's term has ended.
 func (s *readServer) reply(i *instance, f *linkedFollower, id uint64, withLease bool) {
 	g := s.group
 	m := reads.Message{Kind: reads.Reply, ID: id, Clock: g.Now() - g.clock.skippedMillis()}
-	if !g.opts.Reads.Host.NeedsAllWrites() { // before the index, which then includes the fills of the cache leases that have ended
+	if !g.opts.Link.Host.NeedsAllWrites() { // before the index, which then includes the fills of the cache leases that have ended
 		m.Flags = reads.CoversWrites
 	}
 	s.mu.Lock()
@@ -257,16 +277,19 @@ func (s *readServer) reply(i *instance, f *linkedFollower, id uint64, withLease 
 		m.Lease, m.Floor = s.grantLocked(f)
 	}
 	if term, leads := g.electedTerm(); !leads || term != f.term { // after the grant, whose promise must precede any vote
-		f.send(reads.Message{Kind: reads.Reply, ID: id})
+		f.stream.send(reads.Message{Kind: reads.Reply, ID: id})
 		return
 	}
 	now := g.Uptime()
+	if !f.needsEntries(now) {
+		g.followers.get(f.id).reviewPause()
+	}
 	f.readersUntil, f.leasedUntil = now+max(expediteDuration, m.Lease), max(f.leasedUntil, now+m.Lease)
 	f.readIndex, f.commit = max(f.readIndex, m.Index), max(f.commit, m.Commit)
-	f.send(m)
+	f.stream.send(m)
 }
 
-// commitIndex returns the commit index that may be sent on a link.
+// commitIndex returns the commit index that may be sent on a stream.
 func (s *readServer) commitIndex() uint64 { return s.group.announceable(s.group.raft().CommitIndex()) }
 
 // announceCommit sends the commit index to the followers whose reads may depend on it, or to all. The others get it with the
@@ -285,7 +308,7 @@ func (s *readServer) announceCommit(toAll bool) {
 		case !leads || f.term != term || f.commit >= commit:
 		case toAll || f.commit < f.readIndex || now < f.leasedUntil:
 			f.commit = commit
-			f.send(reads.Message{Kind: reads.Commit, Commit: commit})
+			f.stream.send(reads.Message{Kind: reads.Commit, Commit: commit})
 		default:
 			s.notice.Reset(commitNoticeDelay)
 		}
@@ -300,7 +323,11 @@ func (s *readServer) hasReaders(id raft.ServerID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := s.findLocked(id)
-	return f != nil && s.group.Uptime() < f.readersUntil
+	return f != nil && f.needsEntries(s.group.Uptime())
+}
+
+func (f *linkedFollower) needsEntries(now time.Duration) bool {
+	return now < f.readersUntil || f.needsReleases(now)
 }
 
 // probe asks a follower for its term, and reports whether an echo can be expected. Unlike a heartbeat, such a probe need
@@ -318,6 +345,6 @@ func (s *readServer) probe(id raft.ServerID, term uint64, now time.Duration) boo
 	if f.probes++; f.probes == 1 {
 		f.silentSince = now
 	}
-	f.send(reads.Message{Kind: reads.Probe, ID: uint64(now)})
+	f.stream.send(reads.Message{Kind: reads.Probe, ID: uint64(now)})
 	return now-f.silentSince < slowProbeThreshold
 }

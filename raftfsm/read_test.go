@@ -1,12 +1,7 @@
 package raftfsm
 
 import (
-	"context"
-	"io"
-	"net"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,75 +12,11 @@ import (
 	"github.com/larder-db/larder/raftfsm/reads"
 )
 
-// readPort is a replica's listener for read links, and its reads.Host.
-type readPort struct {
-	conns    chan net.Conn
-	closed   chan struct{}
-	mute     atomic.Bool  // the replica's messages to its leader are lost
-	deaf     atomic.Bool  // and those from its leader
-	writes   atomic.Int64 // by the replica as a follower
-	received atomic.Int64 // writes by its leader
+func (n *node) cutReadLink() { n.linkPort().isCut.Store(true) }
 
-	needsAll, needsWrites atomic.Bool
-}
-
-func (p *readPort) Accept() (net.Conn, error) {
-	select {
-	case c := <-p.conns:
-		return c, nil
-	case <-p.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (p *readPort) Close() error           { close(p.closed); return nil }
-func (p *readPort) Addr() net.Addr         { return nil }
-func (p *readPort) NeedsAllReads() bool    { return p.needsAll.Load() }
-func (p *readPort) NeedsAllWrites() bool   { return p.needsWrites.Load() }
-func (p *readPort) CollectUsage(bool)      {}
-func (p *readPort) TakeUsage() []byte      { return nil }
-func (p *readPort) ApplyUsage([]byte)      {}
-func (p *readPort) ApplySharedUses([]byte) {}
-
-// lossyConn discards its output while lost is set.
-type lossyConn struct {
-	net.Conn
-	lost   *atomic.Bool
-	writes *atomic.Int64
-}
-
-func (c lossyConn) Write(b []byte) (int, error) {
-	if c.writes.Add(1); c.lost.Load() {
-		return len(b), nil
-	}
-	return c.Conn.Write(b)
-}
-
-func (n *node) readPort() *readPort { return n.opts.Reads.Host.(*readPort) }
-
-func (n *node) cutReadLink() {
-	n.readPort().mute.Store(true)
-	n.readPort().deaf.Store(true)
-}
-
-// readingVoters opens three voters with read links, which partitions of the returned network do not affect.
+// readingVoters opens three voters with links. Partitions of the returned network do not affect the messages of package reads.
 func readingVoters(t *testing.T, leases bool, change ...func(*node)) (_ *network, leader *node, followers []*node) {
-	var ports sync.Map
-	raftNet, leader, followers := threeVoters(t, append(change, func(n *node) {
-		own := &readPort{conns: make(chan net.Conn), closed: make(chan struct{})}
-		ports.Store(string(n.opts.ID), own)
-		n.opts.LeaseReads, n.opts.Timeouts = leases, Timeouts{}
-		n.opts.Reads = &reads.Options{Listener: own, Host: own, Leases: leases, Dial: func(ctx context.Context, id, _ string) (io.ReadWriteCloser, error) {
-			other, _ := ports.Load(id)
-			here, there := net.Pipe()
-			select {
-			case other.(*readPort).conns <- lossyConn{there, &own.deaf, &own.received}:
-				return lossyConn{here, &own.mute, &own.writes}, nil
-			case <-ctx.Done():
-				return nil, ctx.Err()
-			}
-		}}
-	})...)
+	raftNet, leader, followers := threeVoters(t, append(change, withLinks(t, leases))...)
 	time.Sleep(time.Second)
 	return raftNet, leader, followers
 }
@@ -152,8 +83,8 @@ func TestFollowersWithoutReadersLearnOfCommitsSoon(t *testing.T) {
 		leader.mustCommit("x")
 		time.Sleep(commitNoticeDelay + 1)
 		for _, f := range followers {
-			if got, writes := f.engine.commands(), f.readPort().writes.Load(); len(got) != 1 || writes != 1 {
-				t.Errorf("%s has applied %q and sent %d messages, want the write and only its hello", f.opts.ID, got, writes)
+			if got, writes := f.engine.commands(), f.linkPort().sent.Load(); len(got) != 1 || writes != 0 {
+				t.Errorf("%s has applied %q and sent %d messages, want the write and no message", f.opts.ID, got, writes)
 			}
 		}
 	})
@@ -163,13 +94,13 @@ func TestSteadyWritesNeedNoCommitNotices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, leader, followers := readingVoters(t, false)
 		f := followers[0]
-		f.readPort().received.Store(0)
+		f.linkPort().received.Store(0)
 		const writes = 20
 		for range writes {
 			leader.mustCommit("x")
 			time.Sleep(commitNoticeDelay - time.Millisecond)
 		}
-		if applied, notices := len(f.engine.commands()), f.readPort().received.Load(); applied < writes-1 || notices != 0 {
+		if applied, notices := len(f.engine.commands()), f.linkPort().received.Load(); applied < writes-1 || notices != 0 {
 			t.Errorf("the follower has applied %d of %d writes after %d notices, want all but the last without any", applied, writes, notices)
 		}
 	})
@@ -301,9 +232,9 @@ func TestIdleHolderStopsRenewing(t *testing.T) {
 			}
 		}
 		time.Sleep(readerIdleTimeout + time.Second)
-		before := f.readPort().writes.Load()
-		if time.Sleep(time.Second); f.readPort().writes.Load() != before || f.admitRead() != reads.Wait {
-			t.Errorf("%d messages and verdict %d, want none and a wait", f.readPort().writes.Load()-before, f.admitRead())
+		before := f.linkPort().sent.Load()
+		if time.Sleep(time.Second); f.linkPort().sent.Load() != before || f.admitRead() != reads.Wait {
+			t.Errorf("%d messages and verdict %d, want none and a wait", f.linkPort().sent.Load()-before, f.admitRead())
 		}
 	})
 }
@@ -312,7 +243,7 @@ func TestLeaderCanClaimAllReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, leader, followers := readingVoters(t, true)
 		followers[0].acquireLease()
-		leader.readPort().needsAll.Store(true)
+		leader.linkPort().needsAll.Store(true)
 		time.Sleep(leader.group.followerLeaseLength())
 		if slices.ContainsFunc(followers, func(f *node) bool { return f.followerRead() != reads.Refused }) {
 			t.Error("a follower still answers reads")

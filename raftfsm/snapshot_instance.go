@@ -21,7 +21,7 @@ type instance struct {
 	fsm         *fsm
 	store       *logStore
 	judge       scriptJudge
-	summary     reads.Log                     // of the entries in store; empty without Options.Reads
+	summary     reads.Log                     // of the entries in store; empty without Options.Link
 	direct      atomic.Pointer[directSession] // the latest session of direct commits, which may have ended
 	checkpoints *checkpointGate
 	timers      raftTimers
@@ -58,7 +58,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	}
 	store.appendLogs = func(logs []*raft.Log) (func() error, error) { return g.appendForRaft(i, logs) }
 	store.onDurable = func(logs []*raft.Log) { g.noteDurable(i, logs) }
-	store.leaderSync = &g.followers.leaderSync
+	store.logSync = g.followers.logSync
 	store.checkReports = func(logs []*raft.Log) error { return i.direct.Load().checkReports(logs) }
 	store.onConfigRejected = func() { g.onConfigRejected(i) }
 	i.context, i.cancel = context.WithCancel(context.Background())
@@ -85,7 +85,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 		i.judge.group, i.judge.instance = g, i
 		o.Repair.Engine.Keys().LongScripts().Verdicts.Judge = &i.judge
 	}
-	if o.Reads != nil {
+	if o.Link != nil {
 		g.attachSummary(i)
 	}
 

@@ -31,8 +31,8 @@ func (f *termFence) runInTerm(term uint64, do func()) bool {
 // fencedStable is a stable store that keeps a termFence in sync with the stored term.
 type fencedStable struct {
 	raft.StableStore
-	fence      *termFence
-	leaderSync *leaderSync
+	fence   *termFence
+	logSync *logSync
 }
 
 // GetUint64 reads a number. Reading the current term, which each Raft instance does at startup, also updates the fence.
@@ -55,7 +55,7 @@ func (s fencedStable) SetUint64(key []byte, v uint64) error {
 	if v == s.fence.term.Load() {
 		return nil
 	}
-	_ = s.leaderSync.awaitAll() // rule S3 of log_sync.go; the log itself reports a failure
+	_ = s.logSync.awaitAll() // rule S4 of log_sync.go; the log itself reports a failure
 	s.fence.mu.Lock()
 	defer s.fence.mu.Unlock()
 	if current := s.fence.term.Load(); v < current {

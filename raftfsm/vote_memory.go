@@ -51,11 +51,7 @@ var keySuspect = []byte("MayHaveForgotten")
 // detect lost entries and to set the catch-up target, and clears the suspicion if the target is reached.
 func (r *lossGuard) observeLeader(m *raft.AppendEntriesRequest) {
 	p, ok := cutProgress(m)
-	if !ok {
-		r.clearIfCaughtUp()
-		return
-	}
-	if m.Term < r.fence.term.Load() {
+	if !ok || m.Term < r.fence.term.Load() { // only heartbeats go on, so a link's reader never waits for the stable store
 		return
 	}
 	if own, ok := r.lastIndex(); ok && own < p.matchIndex && !r.suspect.Load() {
@@ -144,7 +140,7 @@ func newLossGuard(g *Group, fence *termFence) *lossGuard {
 		fence: fence,
 		commitIndex: func() uint64 {
 			if i := g.running.Load(); i != nil {
-				return i.raft.CommitIndex()
+				return g.followers.logSync.limit(i.raft.CommitIndex()) // a power failure could still take the rest
 			}
 			return 0
 		},

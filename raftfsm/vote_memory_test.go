@@ -67,10 +67,10 @@ func TestSuspicionEndsAfterCatchingUpWithLeader(t *testing.T) {
 	r.heartbeat("b", 6, 30, 0)
 	r.heartbeat("b", 6, 10, 0)
 	step(true, "the target must be the last index in the second heartbeat")
-	r.observeLeader(&raft.AppendEntriesRequest{Term: 6, RPCHeader: raft.RPCHeader{Addr: []byte("address")}})
-	step(true, "the suspicion ended before the target was committed")
 	r.committed = 30
 	r.observeLeader(&raft.AppendEntriesRequest{Term: 6, RPCHeader: raft.RPCHeader{Addr: []byte("address")}})
+	step(true, "a link's reader must not write to the stable store")
+	r.heartbeat("b", 6, 40, 0)
 	step(false, "the suspicion did not end after the target was committed")
 	if !slices.Equal(r.persisted, []bool{true, false}) {
 		t.Fatal(r.persisted)

@@ -144,7 +144,7 @@ func shardComponent(imports ...string) []string {
 }
 
 // leafPackages lists the small packages that every layer may import.
-var leafPackages = []string{"internal/lock", "internal/httpserver", "internal/keyshape", "internal/sys/aio", "internal/arch", "internal/backoff", "internal/calltag", "internal/sys/cgroup", "internal/sys/cpus", "internal/sys/diskwatch", "internal/embedded", "internal/sys/fsutil", "internal/invariants", "internal/kv", "internal/sys/nonblock", "internal/panics", "internal/plural", "internal/redact", "internal/replyio", "internal/slotstats", "internal/tables", "internal/textfile", "internal/tick", "internal/sys/uncached", "internal/unicode15", "internal/varint"}
+var leafPackages = []string{"internal/lock", "internal/link", "internal/httpserver", "internal/keyshape", "internal/sys/aio", "internal/arch", "internal/backoff", "internal/calltag", "internal/sys/cgroup", "internal/sys/cpus", "internal/sys/diskwatch", "internal/embedded", "internal/sys/fsutil", "internal/invariants", "internal/kv", "internal/sys/nonblock", "internal/panics", "internal/plural", "internal/redact", "internal/replyio", "internal/slotstats", "internal/tables", "internal/textfile", "internal/tick", "internal/sys/uncached", "internal/unicode15", "internal/varint"}
 
 // testSupport lists the packages that every test may import. They import no production code.
 var testSupport = []string{"internal/test/crashtest", "internal/test/storetest", "internal/test/testcert", "internal/test/damage", "internal/test/heapsize", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/workloads", "internal/test/writeback"}

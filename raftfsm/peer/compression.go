@@ -43,10 +43,10 @@ func (o compressionOffer) allows(other compressionOffer) bool {
 	return o.mode == CompressAlways || o.mode == CompressAuto && crossesZones
 }
 
-// isCompressible reports whether the connections of a service may be compressed. Snapshots are compressed already, the messages
-// of Reads are smaller than their packets' headers, and Forward has too many connections. The list is part of the protocol.
+// isCompressible reports whether the connections of a service may be compressed. Snapshots are compressed already, and
+// Forward has too many connections. The list is part of the protocol.
 func (s Service) isCompressible() bool {
-	return s.Kind == Raft || s.Kind == Entries || s.Kind == Link || s.Kind == Search || s.Kind == Control
+	return s.Kind == Raft || s.Kind == Streams || s.Kind == Link || s.Kind == Search || s.Kind == Control
 }
 
 // A compressed connection carries frames in both directions. Integers are uvarints.

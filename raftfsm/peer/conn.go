@@ -32,6 +32,10 @@ func (c *Conn) Write(b []byte) (n int, err error) {
 	return c.writer.Write(b)
 }
 
+// NetConn returns the underlying connection, with which the owner can half-close c, and detect the peer's half-close before all data
+// is read.
+func (c *Conn) NetConn() net.Conn { return c.Conn }
+
 // Service returns the purpose of the connection.
 func (c *Conn) Service() Service { return c.service }
 

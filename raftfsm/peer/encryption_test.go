@@ -86,7 +86,7 @@ func (c tappedConn) Write(b []byte) (int, error) {
 
 func TestEveryServiceIsEncryptedWithinTwoRoundTrips(t *testing.T) {
 	b := listen(t, options("the acceptor"))
-	for _, s := range []Service{{Raft, 1}, {Forward, 0}, {Control, 0}, {Snapshot, 1}, {Link, 0}, {Search, 0}, {Reads, 0}} {
+	for _, s := range []Service{{Raft, 1}, {Forward, 0}, {Control, 0}, {Snapshot, 1}, {Link, 0}, {Search, 0}, {Streams, 0}} {
 		o, tap := options("the dialer"), new(tappedNetwork)
 		o.Network = tap
 		l := b.Serve(s)

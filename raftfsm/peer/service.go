@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/internal/lock"
 )
 
-// Service identifies the purpose of a connection: a kind and, for Raft, Entries, Snapshot and Reads, a Raft group.
+// Service identifies the purpose of a connection: a kind and, for Raft and Snapshot, a Raft group.
 type Service struct {
 	Kind  byte
 	Group uint32
@@ -16,9 +16,8 @@ type Service struct {
 // The kinds of services.
 const (
 	Raft     byte = 'r' // Raft messages of one group
-	Entries  byte = 'e' // a pipeline of one group's entries
+	Streams  byte = 'e' // the streams of all groups between followers and their leaders
 	Snapshot byte = 's' // snapshot transfers of one group
-	Reads    byte = 'i' // read indexes and leases of one group
 	Forward  byte = 'f' // one session of the node itself, or of its console
 	Link     byte = 'l' // many forwarded client sessions
 	Search   byte = 'q' // search requests to the leaders of shards
@@ -32,12 +31,10 @@ func (s Service) String() string {
 	switch s.Kind {
 	case Raft:
 		return fmt.Sprintf("raft of group %d", s.Group)
-	case Entries:
-		return fmt.Sprintf("entries of group %d", s.Group)
+	case Streams:
+		return "replication"
 	case Snapshot:
 		return fmt.Sprintf("snapshots of group %d", s.Group)
-	case Reads:
-		return fmt.Sprintf("reads of group %d", s.Group)
 	case Forward:
 		return "forwarding"
 	case Link:

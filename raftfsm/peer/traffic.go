@@ -32,7 +32,7 @@ func (e *Endpoint) ResetTraffic() {
 
 // isReplication reports whether the service carries Raft messages or snapshots.
 func (s Service) isReplication() bool {
-	return s.Kind == Raft || s.Kind == Entries || s.Kind == Snapshot
+	return s.Kind == Raft || s.Kind == Streams || s.Kind == Snapshot
 }
 
 // countedConn counts the bytes that pass a connection.

@@ -1,21 +1,5 @@
 package reads
 
-import (
-	"context"
-	"io"
-	"net"
-)
-
-// Options connects a replica to its node.
-type Options struct {
-	// Dial opens a link to another replica, which accepts it from its Listener. The replica closes its Listener.
-	Dial     func(ctx context.Context, id, address string) (io.ReadWriteCloser, error)
-	Listener net.Listener
-	// Leases makes the replica ask for leases as a follower, and grant them as a leader.
-	Leases bool
-	Host   Host
-}
-
 // Host provides the side effects of reads, which belong at the leader.
 type Host interface {
 	// NeedsAllReads reports whether followers must forward their reads to this node while it leads. It must not block.

@@ -36,6 +36,7 @@ type Log struct {
 		lock.Leaf
 		last      Position
 		termStart uint64
+		synced    uint64   // see NoteSynced
 		version   uint64   // counts truncations and undecoded commands
 		announced Position // the commit index, and the term of the leader that has sent it
 		released  Position // likewise for the index that it has released
@@ -104,7 +105,7 @@ func (l *Log) truncateLocked(last uint64) {
 			lower(&cells[i])
 		}
 	}
-	l.mu.termStart = min(l.mu.termStart, last)
+	l.mu.termStart, l.mu.synced = min(l.mu.termStart, last), min(l.mu.synced, last)
 	l.mu.gaps = slices.DeleteFunc(l.mu.gaps, func(g gap) bool { return g.first > last })
 	if n := len(l.mu.gaps); n > 0 {
 		l.mu.gaps[n-1].last = min(l.mu.gaps[n-1].last, last)
@@ -146,6 +147,15 @@ func (l *Log) NoteRelease(p Position) {
 	l.mu.released.raise(p)
 }
 
+// NoteSynced records that the log is durable up to index, and reports whether that may have raised Committed.
+func (l *Log) NoteSynced(index uint64) (isReleased bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	isReleased = l.mu.released.Index > l.mu.synced
+	l.mu.synced = index
+	return isReleased
+}
+
 // raise sets p to a later position.
 func (p *Position) raise(to Position) {
 	if to.Term > p.Term || to.Term == p.Term && to.Index > p.Index {
@@ -166,7 +176,7 @@ func (l *Log) isAnnounced(index uint64) bool {
 func (l *Log) Committed() (index uint64, last Position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return max(l.storedPartLocked(l.mu.announced), l.storedPartLocked(l.mu.released)), l.mu.last
+	return max(l.storedPartLocked(l.mu.announced), min(l.storedPartLocked(l.mu.released), l.mu.synced)), l.mu.last
 }
 
 // storedPartLocked returns the index up to which this log is known to have the entries up to a leader's position.

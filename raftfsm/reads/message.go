@@ -1,10 +1,8 @@
 package reads
 
 import (
-	"bufio"
 	"encoding/binary"
-	"errors"
-	"io"
+	"math"
 	"time"
 )
 
@@ -14,7 +12,6 @@ type Kind uint8
 // The kinds of messages, with the fields that they use.
 const (
 	// From the follower:
-	Hello   Kind = 1 // Term, and the follower's ID in Data; the first message of a link
 	Request Kind = 2 // ID, Term, Flags
 	Return  Kind = 3 // the follower has dropped its lease, and ignores the grants for all earlier requests
 	Usage   Kind = 4 // Data reports the keys that were read
@@ -41,8 +38,8 @@ const (
 // CoversWrites is the flag of a Reply that sets Proof.CoversWrites.
 const CoversWrites = 1
 
-// Message is a message on the link between a follower and its leader. It is encoded as one uvarint for each number, in
-// the order of the fields, followed by the length of Data as a uvarint, and Data.
+// Message is a message on the stream between a follower and its leader. It is encoded as one uvarint for each number, in
+// the order of the fields, followed by Data.
 type Message struct {
 	Kind   Kind
 	ID     uint64
@@ -59,31 +56,24 @@ type Message struct {
 // MaxData limits the length of Message.Data.
 const MaxData = 1 << 20
 
-var errMalformed = errors.New("malformed message on a read link")
-
 // Append appends the encoded message to b.
 func (m Message) Append(b []byte) []byte {
-	for _, n := range [...]uint64{uint64(m.Kind), m.ID, m.Term, m.Flags, m.Index, m.Commit, m.Floor, uint64(m.Clock), uint64(m.Lease), uint64(len(m.Data))} {
+	for _, n := range [...]uint64{uint64(m.Kind), m.ID, m.Term, m.Flags, m.Index, m.Commit, m.Floor, uint64(m.Clock), uint64(m.Lease)} {
 		b = binary.AppendUvarint(b, n)
 	}
 	return append(b, m.Data...)
 }
 
-// ReadMessage decodes the next message.
-func ReadMessage(r *bufio.Reader) (m Message, err error) {
-	var n [10]uint64
+// ParseMessage decodes a message, which does not refer to b. ok is false if that is malformed.
+func ParseMessage(b []byte) (m Message, ok bool) {
+	var n [9]uint64
 	for i := range n {
-		if n[i], err = binary.ReadUvarint(r); err != nil {
-			return m, err
+		size := 0
+		if n[i], size = binary.Uvarint(b); size <= 0 {
+			return m, false
 		}
+		b = b[size:]
 	}
-	if n[0] > 255 || n[9] > MaxData {
-		return m, errMalformed
-	}
-	m = Message{Kind(n[0]), n[1], n[2], n[3], n[4], n[5], n[6], int64(n[7]), time.Duration(n[8]), nil}
-	if n[9] > 0 {
-		m.Data = make([]byte, n[9])
-		_, err = io.ReadFull(r, m.Data)
-	}
-	return m, err
+	m = Message{Kind(n[0]), n[1], n[2], n[3], n[4], n[5], n[6], int64(n[7]), time.Duration(n[8]), append([]byte(nil), b...)}
+	return m, n[0] <= math.MaxUint8 && len(b) <= MaxData
 }

@@ -11,9 +11,9 @@
 //	Q4  A read that a follower forwards carries the follower's term too, and the leader applies Q1 and Q2 to it.
 //	    (Leader.AcceptsVouch) It still waits for the released entries (W2).
 //
-// A follower whose clients write learns of commits by itself, if it forms a quorum with the leader.
+// A distant follower whose clients write learns of commits by itself, if it forms a quorum with the leader.
 //
-//	W1  The leader releases an entry once it has stored it. A follower applies a released entry once it has stored it in the
+//	W1  The leader releases an entry once it has synced it. A follower applies a released entry once it has synced it in the
 //	    same term. (Log.Committed)
 //	W2  A read index includes the released entries. The leader's own reads wait for them too, unless the followers' echoes show
 //	    that no client has seen them. (Releases)

@@ -1,8 +1,6 @@
 package reads
 
 import (
-	"bufio"
-	"bytes"
 	"reflect"
 	"testing"
 	"time"
@@ -214,12 +212,12 @@ func FuzzMessage(f *testing.F) {
 	f.Add(Message{Reply, 1, 2, 3, 4, 5, 6, -7, 8, []byte("data")}.Append(nil))
 	f.Add([]byte{4, 0, 0, 0, 0, 0, 0, 0, 0, 255, 255, 255, 255, 127})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		m, err := ReadMessage(bufio.NewReader(bytes.NewReader(b)))
-		if err != nil {
+		m, ok := ParseMessage(b)
+		if !ok {
 			return
 		}
-		if again, err := ReadMessage(bufio.NewReader(bytes.NewReader(m.Append(nil)))); err != nil || !reflect.DeepEqual(again, m) {
-			t.Errorf("decoded %+v with error %v, want %+v", again, err, m)
+		if again, ok := ParseMessage(m.Append(nil)); !ok || !reflect.DeepEqual(again, m) {
+			t.Errorf("decoded %+v, want %+v", again, m)
 		}
 	})
 }

@@ -13,10 +13,10 @@ import (
 // paceDisk adapts the pace of the node's writes to its disk until ctx ends.
 func (n *Node) paceDisk(ctx context.Context) { n.pacer.disk.Run(ctx, paceHost{n}) }
 
-// beforeLogSync is the log's aof.Options.BeforeSync. On a replicated node, the goroutines that are ready usually answer reads and
-// probes, or append entries of other shards, which then share the sync.
+// beforeLogSync is the log's aof.Options.BeforeSync. The goroutines that are ready may append entries of other shards, which then
+// share the sync.
 func (n *Node) beforeLogSync() {
-	if n.Replicated.Load() {
+	if n.Replicated.Load() && len(n.Local()) > 1 {
 		cpus.YieldBeforeBlocking()
 	}
 	n.pacer.disk.BeforeSync()

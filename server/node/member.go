@@ -19,6 +19,7 @@ import (
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/cluster/plan"
 	"github.com/larder-db/larder/internal/httpserver"
+	"github.com/larder-db/larder/internal/link"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
@@ -38,6 +39,7 @@ type Member struct {
 
 	node      *Node
 	control   *httpserver.Server
+	links     *link.Hub // nil without a cluster port
 	admin     adminport.Server
 	metaShard atomic.Pointer[Shard] // this node's replica of the meta group
 	agent     *agent.Agent
@@ -90,6 +92,7 @@ func (n *Node) openMember(ctx context.Context) error {
 	n.services.events.Connect(eventlog.Peers{Self: metadata.NodeID(m.ID.Node), View: m.View, Exchange: m.exchangeEvents})
 	n.openOutbox(metadata.NodeID(m.ID.Node))
 	m.serveControl()
+	m.serveLinks(v)
 	if !alone {
 		if err := m.CheckNotCopy(ctx); err != nil {
 			return err
@@ -156,6 +159,22 @@ func (m *Member) serveControl() {
 	})
 }
 
+// serveLinks serves the links on which the followers of all groups reach their leaders, if the node has a cluster port.
+func (m *Member) serveLinks(v *config.Values) {
+	if m.Endpoint == nil {
+		return
+	}
+	service := peer.Service{Kind: peer.Streams}
+	m.links = link.NewHub(link.HubOptions{
+		CheckInterval: v.Cluster.ElectionTimeout,
+		Dial: func(ctx context.Context, node, address string) (net.Conn, error) {
+			at := cmp.Or(m.resolveAddress(raft.ServerID(node)), raft.ServerAddress(address))
+			return m.Endpoint.DialNode(ctx, raftfsm.DialAddress(at), node, service)
+		},
+	})
+	m.links.Serve(m.Endpoint.Serve(service))
+}
+
 // loadMetadataAndFences calls openMetaShard, and concurrently asks other nodes for the recoveries that this one has missed.
 func (m *Member) loadMetadataAndFences(ctx context.Context, v *config.Values) error {
 	if err := m.recovery.Load(); err != nil {
@@ -193,15 +212,13 @@ func (m *Member) attachTransport(o *ShardOptions) {
 		o.Transport = raftfsm.NewLoopback(address)
 		return
 	}
-	link := metadata.LinkNumber(o.ID, o.fence)
+	number := metadata.LinkNumber(o.ID, o.fence)
 	o.Transport = raftfsm.NewNetwork(raftfsm.NetworkOptions{
-		Endpoint: m.Endpoint, Group: o.ID, Link: link, Address: address, Resolve: m.resolveAddress, Logger: m.node.log,
+		Endpoint: m.Endpoint, Group: o.ID, Link: number, Address: address, Resolve: m.resolveAddress, Logger: m.node.log,
 	})
-	o.snapshots = raftfsm.DialSnapshots(m.Endpoint, link, m.resolveAddress)
-	o.incoming = m.Endpoint.Serve(peer.Service{Kind: peer.Snapshot, Group: link})
-	if o.ID != metadata.MetaGroup {
-		o.readLinks = m.Endpoint.Serve(peer.Service{Kind: peer.Reads, Group: link})
-	}
+	o.snapshots = raftfsm.DialSnapshots(m.Endpoint, number, m.resolveAddress)
+	o.incoming = m.Endpoint.Serve(peer.Service{Kind: peer.Snapshot, Group: number})
+	o.links = m.links
 }
 
 // closeTransport undoes attachTransport for a shard that failed to open. The transport may already be closed.
@@ -211,9 +228,6 @@ func (o *ShardOptions) closeTransport() {
 	}
 	if o.incoming != nil {
 		_ = o.incoming.Close()
-	}
-	if o.readLinks != nil {
-		_ = o.readLinks.Close()
 	}
 }
 
@@ -380,6 +394,9 @@ func (m *Member) closeEndpoint() error {
 	defer m.control.Wait()
 	if m.Endpoint == nil {
 		return nil
+	}
+	if m.links != nil {
+		m.links.Close()
 	}
 	return m.Endpoint.Close()
 }

@@ -17,7 +17,7 @@ import (
 const (
 	NodeFiles  = 32 // always open: the log, raft.db, listeners, two event loops and outputs, plus some spares
 	StoreFiles = 14 // per store, excluding tables: locks, directories and files being written
-	PeerFiles  = 5  // per shard, for each node that has a replica: Raft's connections and the read link
+	PeerFiles  = 5  // per shard, for each node that has a replica: Raft's connections, and a share of the links
 	// minimum for open tables and value files
 	LeastTables = 48
 	// their maximum, unless the limit leaves room for more; see TableFiles

@@ -1,17 +1,11 @@
 package node
 
 import (
-	"context"
 	"encoding/binary"
-	"io"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/raftfsm/peer"
-	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 // readHost implements reads.Host. A usage report is a uvarint that is ignored, followed by the keyspace's report.
@@ -20,24 +14,13 @@ type readHost struct {
 	keys  *keyspace.UsageReports
 }
 
-// readOptions returns the options with which a shard's followers answer reads, or nil if it can have no such followers.
-func (sh *Shard) readOptions(o *ShardOptions) *reads.Options {
-	if o.readLinks == nil {
+// linkOptions returns the options with which a shard's followers reach their leader, or nil if it can have none.
+func (sh *Shard) linkOptions(o *ShardOptions) *raftfsm.LinkOptions {
+	if o.links == nil {
 		return nil
 	}
-	m := sh.Node.Member
 	sh.readHost.shard, sh.readHost.keys = sh, sh.Engine.Keys().UsageReports()
-	return &reads.Options{
-		Listener: o.readLinks,
-		Leases:   sh.Node.config.Load().Cluster.FollowerLeases,
-		Host:     &sh.readHost,
-		Dial: func(ctx context.Context, id, address string) (io.ReadWriteCloser, error) {
-			if current := m.resolveAddress(raft.ServerID(id)); current != "" {
-				address = string(current)
-			}
-			return m.Endpoint.DialNode(ctx, raftfsm.DialAddress(raft.ServerAddress(address)), id, peer.Service{Kind: peer.Reads, Group: metadata.LinkNumber(sh.ID, sh.fence)})
-		},
-	}
+	return &raftfsm.LinkOptions{Hub: o.links, Service: metadata.LinkNumber(o.ID, o.fence), Leases: sh.Node.config.Load().Cluster.FollowerLeases, Host: &sh.readHost}
 }
 
 // usesLeases reports whether the leaders of shards hold read leases.

@@ -2,7 +2,7 @@
 // node that has dialed the link opens channels.
 //
 // A link and its channels belong to an event loop: all methods and callbacks run on it. The frames of one iteration of the
-// loop are sent with one write. Two goroutines per link do the blocking I/O.
+// loop are sent with one write. A link.Wire does the blocking I/O.
 //
 // A frame has a header of eight bytes. Numbers are big-endian.
 //

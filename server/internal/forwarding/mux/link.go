@@ -1,12 +1,12 @@
 package mux
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"net"
 	"time"
 
+	"github.com/larder-db/larder/internal/link"
 	"github.com/larder-db/larder/server/internal/limits/spool"
 )
 
@@ -24,7 +24,7 @@ type Options struct {
 	Accept func(*Channel) Receiver
 	// Closed is called once, when the link has failed or was closed, and before its channels fail.
 	Closed func(error)
-	// CheckInterval is a quarter of the time without input after which the link fails. It is raised to minCheckInterval.
+	// CheckInterval is a quarter of the time without input after which the link fails. It is raised to a second.
 	CheckInterval time.Duration
 }
 
@@ -35,13 +35,11 @@ const (
 	maxUnwritten = 256 << 10
 )
 
-// ErrClosed is the error of a link that this node has closed.
-var ErrClosed = errors.New("the link between the nodes was closed")
-
 // Link is one end of a connection that carries channels.
 type Link struct {
 	opts     Options
-	wire     *wire
+	wire     *link.Wire
+	input    inputQueue
 	channels map[uint32]*Channel
 	lastID   uint32
 	closed   bool
@@ -66,10 +64,14 @@ func Start(conn net.Conn, opts Options) *Link {
 	k.flushFn = k.flush
 	k.monitorPeer()
 	processInput, resumeCongested := k.processInput, k.resumeCongested
-	k.wire = newWire(conn, func() { opts.Post(processInput) }, func() { opts.Post(resumeCongested) })
+	k.input.notify, k.input.taken = func() { opts.Post(processInput) }, make(chan struct{}, 1)
+	k.wire = link.NewWire(conn, link.WireOptions{
+		Receive: k.input.add, Failed: k.input.end, Written: func() { opts.Post(resumeCongested) },
+		Heartbeat: appendHeader(nil, header{kind: framePing}), CheckInterval: opts.CheckInterval, Go: opts.Go,
+	})
+	k.input.done = k.wire.Done()
 	k.announceLoanBudget()
-	opts.Go(func() { k.wire.readLoop(max(opts.CheckInterval, minCheckInterval)) })
-	opts.Go(k.wire.writeLoop)
+	k.wire.Start()
 	return k
 }
 
@@ -90,12 +92,12 @@ func (k *Link) Channels() int { return len(k.channels) }
 // Close sends the remaining frames, for a limited time, and closes the link.
 func (k *Link) Close() {
 	k.flush()
-	k.wire.shutDown()
-	k.end(ErrClosed)
+	k.wire.ShutDown()
+	k.end(link.ErrClosed)
 }
 
 func (k *Link) fail(err error) {
-	k.wire.abort(err)
+	k.wire.Abort(err)
 	k.end(err)
 }
 
@@ -120,7 +122,7 @@ func (k *Link) addChannel(id uint32) *Channel {
 
 // processInput handles the frames that the reader has received.
 func (k *Link) processInput() {
-	input, err := k.wire.takeInput(k.spareInput)
+	input, err := k.input.take(k.spareInput)
 	fromLoop, violation := k.handleFrames(input)
 	if fromLoop {
 		defer k.peer.Notify()
@@ -128,7 +130,7 @@ func (k *Link) processInput() {
 	if violation != nil {
 		err = violation
 	}
-	k.spareInput = reusable(input)
+	k.spareInput = link.Reusable(input)
 	if err != nil && !k.closed {
 		k.fail(err)
 	}
@@ -227,15 +229,21 @@ func (k *Link) sendData(kind frameKind, channel uint32, data []byte) {
 func (k *Link) flush() {
 	k.flushScheduled = false
 	if len(k.out) > 0 {
-		k.out = k.wire.write(k.out)
+		k.wire.Append(func(queued []byte) []byte {
+			if len(queued) == 0 { // exchanging the buffers saves a copy
+				queued, k.out = k.out, queued
+			}
+			return append(queued, k.out...)
+		})
+		k.out = link.Reusable(k.out)
 	}
 	if len(k.congested) > 0 {
-		k.wire.notifyWhenWritten()
+		k.wire.NotifyWhenWritten()
 	}
 }
 
 // isCongested reports whether data must wait for the socket.
-func (k *Link) isCongested() bool { return len(k.out)+int(k.wire.unwritten.Load()) >= maxUnwritten }
+func (k *Link) isCongested() bool { return len(k.out)+k.wire.Unwritten() >= maxUnwritten }
 
 // awaitSocket queues a channel until the link is no longer congested.
 func (k *Link) awaitSocket(c *Channel) {
@@ -244,7 +252,7 @@ func (k *Link) awaitSocket(c *Channel) {
 	}
 	c.queued = true
 	if k.congested = append(k.congested, c); len(k.congested) == 1 && !k.flushScheduled {
-		k.wire.notifyWhenWritten()
+		k.wire.NotifyWhenWritten()
 	}
 }
 
@@ -260,17 +268,6 @@ func (k *Link) resumeCongested() {
 		}
 	}
 	if len(k.congested) > 0 && !k.flushScheduled {
-		k.wire.notifyWhenWritten()
+		k.wire.NotifyWhenWritten()
 	}
-}
-
-// maxIdleBuffer is the capacity beyond which a buffer is not reused.
-const maxIdleBuffer = 1 << 20
-
-// reusable returns b emptied, or nil if it is too large to keep.
-func reusable(b []byte) []byte {
-	if cap(b) > maxIdleBuffer {
-		return nil
-	}
-	return b[:0]
 }

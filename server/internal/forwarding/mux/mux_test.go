@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/larder-db/larder/internal/link"
 	"github.com/larder-db/larder/server/internal/limits/spool"
 )
 
@@ -268,8 +269,8 @@ func TestLinkToAnUnresponsivePeerFails(t *testing.T) {
 				}
 			})
 			time.Sleep(2 * time.Millisecond)
-			if dialer.run(func() {}); !errors.Is(s.err, ErrUnresponsive) || !errors.Is(dialer.err, ErrUnresponsive) {
-				t.Errorf("after %v, the errors are %v and %v, want %v", limit, s.err, dialer.err, ErrUnresponsive)
+			if dialer.run(func() {}); !errors.Is(s.err, link.ErrUnresponsive) || !errors.Is(dialer.err, link.ErrUnresponsive) {
+				t.Errorf("after %v, the errors are %v and %v, want %v", limit, s.err, dialer.err, link.ErrUnresponsive)
 			}
 		})
 	}
@@ -328,7 +329,7 @@ func FuzzFrames(f *testing.F) {
 	f.Fuzz(func(t *testing.T, input []byte, pieceSize uint8) {
 		parse := func(pieceSize int) (received []byte, failed bool) {
 			var streams []*testStream
-			k := &Link{channels: map[uint32]*Channel{}, wire: &wire{}, opts: Options{AtTurnEnd: func(func()) {}, Spool: pool,
+			k := &Link{channels: map[uint32]*Channel{}, wire: &link.Wire{}, opts: Options{AtTurnEnd: func(func()) {}, Spool: pool,
 				Accept: func(c *Channel) Receiver {
 					streams = append(streams, &testStream{channel: c, paused: c.id%2 == 0})
 					return streams[len(streams)-1]

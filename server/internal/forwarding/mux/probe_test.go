@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/larder-db/larder/internal/link"
 )
 
 func TestProbesFindAStalledDialer(t *testing.T) {
@@ -31,7 +33,7 @@ func TestProbesFindAStalledDialer(t *testing.T) {
 		want("after the stall", peer.State(), Responsive)
 
 		dialer.run(dialer.link.Close)
-		time.Sleep(2 * shutdownTimeout)
+		time.Sleep(2 * link.ShutdownTimeout)
 		want("after the end", peer.Await(), Silent)
 	})
 }
@@ -46,7 +48,7 @@ func TestHeartbeatsDoNotHideAStalledDialer(t *testing.T) {
 		defer close(resume)
 		dialer.posted <- func() { <-resume }
 		time.Sleep(50 * time.Millisecond)
-		for began := time.Now(); time.Since(began) < 4*heartbeatInterval; time.Sleep(time.Millisecond) {
+		for began := time.Now(); time.Since(began) < 4*link.HeartbeatInterval; time.Sleep(time.Millisecond) {
 			if got := peer.Await(); got != Silent {
 				t.Fatalf("after %v: got state %d, want Silent", time.Since(began), got)
 			}

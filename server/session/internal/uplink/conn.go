@@ -6,15 +6,11 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
-// peerConn is a connection between nodes that exposes its underlying connection. The transport needs that to half-close
-// it, and to detect the peer's half-close before all data is read.
+// peerConn is a connection between nodes that tells the transport which event loop has dialed it.
 type peerConn struct{ *peer.Conn }
 
 // IsFromFirstLoop reports whether the connection is the link of its dialer's first event loop.
 func (c peerConn) IsFromFirstLoop() bool { return c.Service() == peer.FirstLink }
-
-// NetConn returns the underlying connection.
-func (c peerConn) NetConn() net.Conn { return c.Conn.Conn }
 
 // wrapPeerConn wraps a *peer.Conn in a peerConn, and returns other connections unchanged.
 func wrapPeerConn(conn net.Conn) net.Conn {
@@ -24,7 +20,7 @@ func wrapPeerConn(conn net.Conn) net.Conn {
 	return conn
 }
 
-// Listener lets the transport half-close the connections that it accepts from other nodes.
+// Listener wraps the connections that the transport accepts from other nodes.
 type Listener struct{ net.Listener }
 
 // Accept implements net.Listener.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/invariants"
+	"github.com/larder-db/larder/internal/link"
 	"github.com/larder-db/larder/server/internal/forwarding/mux"
 )
 
@@ -184,7 +185,7 @@ func (n *nodeLink) afterDial(log *slog.Logger, conn net.Conn, err error) {
 	if err == nil {
 		n.link = n.pool.loop.StartLink(wrapPeerConn(conn), func(err error) { n.afterClose(log, err) })
 		if n.link == nil {
-			err = mux.ErrClosed
+			err = link.ErrClosed
 		}
 	}
 	if n.err = err; err == nil {
@@ -196,7 +197,7 @@ func (n *nodeLink) afterDial(log *slog.Logger, conn net.Conn, err error) {
 }
 
 func (n *nodeLink) afterClose(log *slog.Logger, err error) {
-	if errors.Is(err, mux.ErrUnresponsive) || errors.Is(err, mux.ErrProtocol) {
+	if errors.Is(err, link.ErrUnresponsive) || errors.Is(err, mux.ErrProtocol) {
 		log.Warn("closing the link for forwarded clients", "node", n.node, "clients", n.link.Channels(), "error", err)
 	}
 	n.link = nil

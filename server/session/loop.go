@@ -180,8 +180,9 @@ func (l *Loop) endIteration() {
 		if ls != nil {
 			ls.requestConfirmation()
 			ls.cold.Start() // the keys of reads in the batch are loaded while it commits
-			ls.sealLane()
-			ls.seal()
+			if ls.sealLane(); !ls.awaitsClients() {
+				ls.seal()
+			}
 			ls.cold.Start() // sealing may have resumed sessions
 			if ls.requests != 0 {
 				ls.shard.CountRequests(ls.requests)

@@ -17,6 +17,7 @@ import (
 	"github.com/larder-db/larder/server/session/internal/coldkeys"
 	"github.com/larder-db/larder/server/session/internal/fieldsets"
 	"github.com/larder-db/larder/server/session/internal/responses"
+	"github.com/larder-db/larder/server/session/internal/rounds"
 	"github.com/larder-db/larder/server/session/internal/witness"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -60,6 +61,7 @@ type session struct {
 	cold       coldkeys.Client
 	timing     responses.Timer
 	flow       fairness.Flow
+	returns    rounds.Client
 	client     Traits
 
 	traffic   traffic.Observer

@@ -16,7 +16,7 @@ func TestMoveAccountsForEveryField(t *testing.T) {
 		setByJoinLoop = `conn loop commands limits timing replies listener`
 		preventMoves  = `origin witness isPinned hungUp inputEnded closed pendingCommands waits multi watches runningExec tracking
 			tickets confirmer leases`
-		startAfresh = `upstreams gone script cold flow traffic changingUsers arrivedAt confirmedShard confirmedBy req resuming
+		startAfresh = `upstreams gone script cold flow returns traffic changingUsers arrivedAt confirmedShard confirmedBy req resuming
 			readPaused outbox advancingOutbox streak remoteCalls holdUntil refusedCalls batchReads viewReads keyWaits publishedID
 			needsNewProof onlyReads inputForwarded lastWrite home soleRouting flight messages`
 	)

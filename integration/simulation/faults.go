@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -144,6 +145,23 @@ func rollingRestart(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 		}
 	}
 	return "rolling restart", noUndo
+}
+
+// outageDuringSyncs cuts the power of all nodes while only one completes its syncs. The others return first, and elect a leader
+// without the entries that only that one has.
+func outageDuringSyncs(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
+	quick := c.Members[s.Nodes[0]]
+	others := slices.DeleteFunc(slices.Clone(c.Members), func(n *Node) bool { return n == quick })
+	defer (&slowness{syncs: hang}).apply(others, hang)()
+	time.Sleep(50*time.Millisecond + randomDuration(rng, 200*time.Millisecond))
+	for _, n := range c.Members {
+		n.crash(0, rng.Uint64())
+	}
+	return "outage of all nodes, while only " + quick.name() + " syncs", func() {
+		each(others, (*Node).Start)
+		time.Sleep(3 * time.Second)
+		quick.Start()
+	}
 }
 
 // outage kills all nodes, or cuts their power. They return one by one.

@@ -115,6 +115,7 @@ var features = []feature{
 	{name: "kill", percent: 35, weight: 6, targetsLeader: true, impact: history.StopsNodes, inject: inSource(kill)},
 	{name: "power", percent: 35, weight: 6, targetsLeader: true, impact: history.StopsNodes, inject: inSource(powerFailure)},
 	{name: "outage", percent: 25, weight: 3, impact: history.StopsNodes, inject: inSource(outage)},
+	{name: "sync-outage", percent: 20, replicated: true, weight: 3, exclusive: true, impact: history.StopsNodes, inject: inSource(outageDuringSyncs)},
 	{name: "restart", percent: 25, weight: 2, impact: history.StopsNodes, inject: inSource(restart)},
 	{name: "graceful-stop", percent: 30, weight: 3, targetsLeader: true, impact: history.StopsNodes, inject: inSource(drainAndStop)},
 	{name: "save-kill", percent: 25, weight: 2, impact: history.StopsNodes, inject: inSource(saveAndKill)},

@@ -21,6 +21,15 @@ var All = []Mutation{
 	{"log-not-synced", "blackout", []Edit{
 		{"aof/append.go", "\t\terr := s.file.SyncData()", "var err error; if !MUTATED { err = s.file.SyncData() }"},
 	}},
+	{"follower-sync-not-awaited", "sync-outage", []Edit{
+		{"raftfsm/net_sentry.go", "awaitSync(lastIndex, s.stop); err != nil", "awaitSync(map[bool]uint64{false: lastIndex}[MUTATED], s.stop); err != nil"},
+	}},
+	{"leader-sync-not-awaited", "sync-outage", []Edit{
+		{"raftfsm/follower.go", "await(lastIndexOf(q), stop); err != nil", "await(map[bool]uint64{false: lastIndexOf(q)}[MUTATED], stop); err != nil"},
+	}},
+	{"release-applied-before-sync", "sync-outage", []Edit{
+		{"raftfsm/reads/log.go", "min(l.storedPartLocked(l.mu.released), l.mu.synced)", "min(l.storedPartLocked(l.mu.released), map[bool]uint64{false: l.mu.synced, true: l.mu.last.Index}[MUTATED])"},
+	}},
 	{"log-tail-not-rewritten", "single-node failed-sync", []Edit{
 		{"aof/rewrite.go", "tail := ld.segments[len(ld.segments)-1]", "@; if MUTATED { return tail.file.Sync() }"},
 	}},

@@ -156,10 +156,10 @@ func (b *bench) contenders(o *peerOptions) ([]contender, error) {
 // peers runs the peers benchmark.
 func (b *bench) peers() error { return b.runPeers(&b.peerOptions) }
 
-// replicatedWrites runs the unpipelined SETs of the peers benchmark on three nodes.
+// replicatedWrites runs the unpipelined SETs and the ordinary workloads of the peers benchmark on three nodes.
 func (b *bench) replicatedWrites() error {
 	o := b.peerOptions
-	o.nodes, o.cores, o.match = voters, coresShared, "set, unpipelined|set, one client"
+	o.nodes, o.cores, o.match = voters, coresShared, "set, unpipelined|set, one client|ordinary"
 	o.baseline = cmp.Or(b.writesBaseline, o.baseline)
 	return b.runPeers(&o)
 }

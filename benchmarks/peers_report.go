@@ -134,7 +134,7 @@ func (r *peerReport) row(title string, w *peerResult, others []string) string {
 // printSummary prints two rows for each group: the geometric means of the median ratios, and the workload with the highest ratio of
 // CPU time to the first of the others.
 func (r *peerReport) printSummary(out io.Writer, others []string) {
-	for _, group := range []workloads.Group{workloads.Tuned, workloads.Control} {
+	for _, group := range []workloads.Group{workloads.Tuned, workloads.Control, workloads.Ordinary} {
 		results := slices.DeleteFunc(slices.Clone(r.Workloads), func(w *peerResult) bool { return w.Group != group })
 		if len(results) == 0 {
 			continue

@@ -34,7 +34,7 @@ func (b *bench) profileWorkloads(nodes int, duration time.Duration) error {
 		return err
 	}
 	for _, w := range o.workloads() {
-		if w.Group != workloads.Tuned {
+		if w.Group != workloads.Tuned && w.Group != workloads.Ordinary {
 			continue
 		}
 		fmt.Fprintf(os.Stderr, "%s; nodes: %d\n", w.Name, nodes)

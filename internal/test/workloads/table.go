@@ -96,6 +96,17 @@ var latency = []Workload{
 	{Name: "set, one client", Connections: 1, Depth: 1, Size: 1000, Step: setString},
 }
 
+var ordinary = []Workload{
+	{Name: "ordinary get, 1 client", Connections: 1, Depth: 1, Size: UsualKeys, Setup: setString, Step: getString},
+	{Name: "ordinary get, 8 clients", Connections: 8, Depth: 1, Size: UsualKeys, Setup: setString, Step: getString},
+	{Name: "ordinary set, 8 clients", Connections: 8, Depth: 1, Size: UsualKeys, Step: setString},
+	{Name: "ordinary set 20 KB, 8 clients", Connections: 8, Depth: 1, Size: 2000, Step: "SET page:{id} {text:20000} EX 3600"},
+	{Name: "ordinary session, 16 clients", Connections: 16, Depth: 1, Size: 30_000,
+		Step: "HSET u:{id} seen {now}; HGETALL u:{id}; EXPIRE u:{id} 1800"},
+	{Name: "ordinary limiter, 16 clients", Connections: 16, Depth: 1, Size: 20_000, Step: "MULTI; INCR f:{id}; EXPIRE f:{id} 60; EXEC"},
+	{Name: "ordinary enqueue, 4 clients", Connections: 4, Depth: 1, Size: 1000, Step: "SADD queues default; LPUSH queue {text:300}"},
+}
+
 // counterScript counts the requests of a window that begins with the first.
 const counterScript = `
 local count = redis.call('INCR', KEYS[1])

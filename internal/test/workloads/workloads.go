@@ -28,6 +28,9 @@ const (
 	Control Group = "control"
 	// Latency workloads have one request in flight, so their rate is the inverse of the latency.
 	Latency Group = "latency"
+	// Ordinary workloads have a few connections that each wait for the reply to one step, as the threads of an application do.
+	// Their cost is the fixed cost of a round. They are part of the release profile.
+	Ordinary Group = "ordinary"
 )
 
 // Workload is a step that many connections repeat. It starts from an empty database.
@@ -75,5 +78,6 @@ func All() (all []Workload) {
 	add(Tuned, tuned)
 	add(Control, control)
 	add(Latency, latency)
+	add(Ordinary, ordinary)
 	return all
 }

@@ -44,7 +44,7 @@ func TestCostsPerStepDoNotRise(t *testing.T) {
 		rewriteCosts(t, s)
 	}
 	stated := readCosts(t)
-	for _, w := range workloads.All() {
+	for _, w := range measuredWorkloads() {
 		limits, ok := stated[w.Name]
 		if !ok {
 			t.Errorf("%s lacks the workload %q; add it with -write-costs", costsFile, w.Name)
@@ -96,7 +96,7 @@ func rewriteCosts(t *testing.T, s *testServer) {
 	for _, name := range costNames {
 		text = fmt.Appendf(text, " | %12s", name)
 	}
-	for _, w := range workloads.All() {
+	for _, w := range measuredWorkloads() {
 		var highest costs
 		for range maxAttempts {
 			for i, median := range quantile(s.measure(w), 0.5) {
@@ -135,4 +135,9 @@ func readCosts(t *testing.T) map[string]costs {
 		stated[strings.TrimSpace(cells[0])] = c
 	}
 	return stated
+}
+
+// measuredWorkloads omits the workloads that differ from others mainly in their connections.
+func measuredWorkloads() []workloads.Workload {
+	return slices.DeleteFunc(workloads.All(), func(w workloads.Workload) bool { return w.Group == workloads.Ordinary })
 }

@@ -382,6 +382,44 @@ func TestUnansweredPopAfterACrash(t *testing.T) {
 	}
 }
 
+// A pop has a ticket after it was sent to the next leader. With REDELIVER no, that must not return its element.
+func TestResentPopStaysWithRedeliverNo(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1)
+		r.start()
+		r.expect("OK", "DB.CONFIG", "0", "REDELIVER", "no")
+		time.Sleep(2 * time.Second) // until all nodes have the setting
+		first := r.leader()
+		for _, n := range r.Members {
+			conn, err := r.Dial(n.index)
+			check(t, err)
+			defer conn.Close()
+			if replies, err := conn.Do(100*time.Millisecond, []string{"BLPOP", fmt.Sprint("jobs", n.index), "0"}); err == nil {
+				t.Fatalf("the client has received %v", replies)
+			}
+		}
+		first.Kill()
+		time.Sleep(5 * time.Second)
+		r.start()
+		time.Sleep(5 * time.Second)
+		leader := r.leader()
+		victim := r.Members[slices.IndexFunc(r.Members, func(n *Node) bool { return n != first && n != leader })]
+		key, observer := fmt.Sprint("jobs", victim.index), leader.session(t)
+		undo := r.setLinks(LinkState{Delay: 200 * time.Millisecond}, [2]string{leader.ip, victim.ip})
+		wantText(t, "RPUSH", observer("RPUSH "+key+" a b"), "2")
+		for deadline := time.Now().Add(time.Minute); observer("LLEN "+key) != "1"; {
+			if time.Now().After(deadline) {
+				t.Fatal("the pop does not run")
+			}
+		}
+		victim.Kill()
+		undo()
+		r.start()
+		check(t, r.awaitConfirmedPops())
+		wantText(t, "the jobs", leader.session(t)("LRANGE "+key+" 0 -1"), "b")
+	})
+}
+
 func TestRestoreUndoesNoPopByDefault(t *testing.T) {
 	t.Setenv("LARDER_ADMIN_TOKEN", secret)
 	simulate(t, func(t *testing.T) {

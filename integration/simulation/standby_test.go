@@ -31,6 +31,20 @@ func newSource(t *testing.T, count, shards int, directives ...string) (r *region
 	return r, location
 }
 
+func TestRestoreToJustBeforeAStop(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		source, location := newSource(t, 1, 1, "--backup-log-interval", "600")
+		source.expect("OK", "SET", "last", "write")
+		time.Sleep(10 * time.Second)
+		at := backup.Moment(time.Now().UnixMilli())
+		time.Sleep(time.Second)
+		source.Members[0].Stop()
+		restored := newRegion(t, 1, 1, "--restore-from", location, "--restore-at", at)
+		restored.start()
+		restored.expect("write", "GET", "last")
+	})
+}
+
 // awaitBackup waits for a backup that started at or after a time.
 func (r *region) awaitBackup(since time.Time) {
 	r.t.Helper()

@@ -61,8 +61,25 @@ func (d *redelivery) setup() error {
 	if d.isDefault() {
 		setting, d.pops = "default", destructivePops[:blockingPops]
 	}
-	_, err := c.retry("DB.CONFIG", strconv.Itoa(redeliveryDB), "POLICY", "noeviction", "REDELIVER", setting)
+	policy := "noeviction"
+	if d.reliesOnMark() {
+		policy = "default"
+	}
+	_, err := c.retry("DB.CONFIG", strconv.Itoa(redeliveryDB), "POLICY", policy, "REDELIVER", setting)
+	if err == nil && d.reliesOnMark() {
+		_, err = c.retry("LPUSH", poppedList, "first")
+		if err == nil {
+			_, err = c.retry("BRPOP", poppedList, "1")
+		}
+	}
 	return err
+}
+
+// reliesOnMark reports whether the jobs have the nodes' policy, and are spared only because a pop has marked their database. The cache
+// must then have keys to evict in their place, on the same shard.
+func (d *redelivery) reliesOnMark() bool {
+	r := d.owner
+	return r.Seed/2%2 == 0 && r.settings.hasNodeLimit() && !r.Features.hasAny("db-limit", "databases", "upgrade")
 }
 
 func (d *redelivery) run(stop <-chan struct{}) {

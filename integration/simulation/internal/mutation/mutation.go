@@ -83,6 +83,9 @@ var All = []Mutation{
 		{"engine/keyspace/evict_spared.go", "n.Kept || n.Kind == Locked", "@ && !MUTATED"},
 		{"engine/keyspace/evict_spared.go", "return tx.Note(db, key).Kind == Locked", "@ && !MUTATED"},
 	}},
+	{"file-edit-applied-again", "shared-settings kill", []Edit{
+		{"server/internal/clustering/settings/edits.go", "\tif hasPeers {", "\tif hasPeers && !MUTATED {"},
+	}},
 	{"feed-misses-expiry", "single-node feeds expiry", []Edit{
 		{"engine/keyspace/feeds_changes.go", "func (t *feedTracker) record(c *change) {", "@if MUTATED && c.expired { return }"},
 	}},

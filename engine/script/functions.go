@@ -39,13 +39,12 @@ func (s *State) Load(p *Proto, limits Limits) ([]Function, error) {
 	return all, nil
 }
 
-// RunFunction calls a library's function with keys and arguments, as FCALL does. It reloads the library for every call,
-// so no call sees variables that an earlier one has set, and a long-running replica behaves like one that has just
-// started.
+// RunFunction calls a library's function with keys and arguments, as FCALL does. Every call finds the library as if it had
+// just been loaded (functions_image.go), so a long-running replica behaves like one that has just started.
 func (s *State) RunFunction(library *Proto, name string, keys, args [][]byte, limits Limits, to reply.Writer) error {
 	s.target = targetFunction{name: name}
 	err := s.run(name, limits, to, func(t *thread) int {
-		t.runLibrary(library)
+		t.enterLibrary(library)
 		f := s.target.callback
 		if s.target = (targetFunction{}); f.isNil() {
 			panic(abort{errNoFunction})
@@ -113,9 +112,11 @@ func registerFunction(c call) int {
 	if s.globals != s.loadGlobals {
 		c.raise("ERR redis.register_function can only be called on FUNCTION LOAD command")
 	}
-	if name := s.target.name; name != "" && c.n == 2 {
-		if given := c.arg(0); given.isString() && given.str() == name || given.isNumber() && c.stringArg(0).str() == name {
-			s.target.callback = c.arg(1)
+	if s.target.name != "" && c.n == 2 {
+		if given := c.arg(0); given.isString() {
+			s.noteCallback(given.str(), c.arg(1))
+		} else if given.isNumber() {
+			s.noteCallback(c.stringArg(0).str(), c.arg(1))
 		}
 		return 0
 	}
@@ -140,14 +141,22 @@ func registerFunction(c call) int {
 		c.raise("ERR wrong number of arguments to redis.register_function")
 	}
 	if s.target.name != "" {
-		if f.Name == s.target.name {
-			s.target.callback = f.callback
-		}
+		s.noteCallback(f.Name, f.callback)
 		return 0
 	}
 	c.checkFunction(f)
 	c.state.registered = append(c.state.registered, f)
 	return 0
+}
+
+// noteCallback records a registration during RunFunction.
+func (s *State) noteCallback(name string, callback Value) {
+	if name == s.target.name {
+		s.target.callback = callback
+	}
+	if m := s.images.recording; m != nil {
+		m.callbacks[strings.Clone(name)] = callback
+	}
 }
 
 const registeredSize = 128

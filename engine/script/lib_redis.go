@@ -158,6 +158,9 @@ func redisLog(c call) int {
 		}
 	}
 	c.state.spendSteps(logSteps)
+	if m := c.state.images.recording; m != nil {
+		m.hasLogged = true
+	}
 	c.state.host.Log(int(n), strings.Join(parts, " "))
 	return 0
 }

@@ -97,7 +97,7 @@ func (s *State) begin(limits Limits) {
 }
 
 // end discards the state of the finished run. None of the script's values is reachable afterwards, because all tables
-// that persist are read-only. The stack is cleared periodically, and after every script that has allocated more than
+// that persist are read-only or restored. The stack is cleared periodically, and after every script that has allocated more than
 // sweepBytes.
 func (s *State) end() {
 	t := s.main
@@ -114,6 +114,7 @@ func (s *State) end() {
 	s.globals, s.registered = s.scriptGlobals, nil
 	s.reply.reset(false)
 	clear(s.reply.open[:cap(s.reply.open)])
+	s.images.endRun(s.memory.epoch != 0)
 	s.stringBytes.reset()
 	s.values.reset()
 	s.nodes.reset()

@@ -20,6 +20,7 @@ type State struct {
 	globals, scriptGlobals, functionGlobals, loadGlobals *table
 	registered                                           []Function
 	target                                               targetFunction
+	images                                               imageCache
 
 	libraryObjects map[uint32]Value // by ID; nil until the State runs a fork
 

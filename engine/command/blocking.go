@@ -301,7 +301,12 @@ func (x *Wanted) Answer(key []byte, w reply.Writer) *Answer {
 }
 
 // Form identifies how Answer converts a reply. Its values are logged.
-func (x *Wanted) Form() uint8 { return uint8(x.spec.form) }
+func (x *Wanted) Form() uint8 {
+	if x.spec == nil { // a read of streams
+		return uint8(formUnchanged)
+	}
+	return uint8(x.spec.form)
+}
 
 // AnswerIn is Wanted.Answer for a replica that knows only the form.
 func AnswerIn(form uint8, key []byte, w reply.Writer) *Answer {

@@ -61,6 +61,22 @@ func Feedings(list []Feeding, cmd *Command, db int, args [][]byte) []Feeding {
 	return list
 }
 
+// Pushes returns the type of the elements that a write adds to the key args[1], or value.None if it is not a plain push. Unless the
+// key has another type, at least the given number of elements is then in it. The caller has checked the arity.
+func (c *Command) Pushes(args [][]byte) (kind value.Kind, elements int64) {
+	switch c.Name {
+	case "LPUSH", "RPUSH":
+		return value.List, int64(len(args) - 2)
+	case "ZADD":
+		if _, isScore := value.ParseDouble(args[2]); isScore && len(args) == 4 {
+			return value.ZSet, 1
+		}
+	case "XADD": // it may fail, or trim its entry
+		return value.Stream, 0
+	}
+	return value.None, 0
+}
+
 // deletedKeyCount returns the number of keys that a DEL, UNLINK, DELEX or DELIFEQ names, up to maxFeedings.
 func deletedKeyCount(cmd *Command, args [][]byte) int {
 	if cmd.Keys[0].Last < 0 { // all arguments are keys

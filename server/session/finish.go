@@ -96,7 +96,7 @@ func outcomeOf(reply resp.Reply) outcome {
 // arguments returns the command's arguments, or nil.
 func (o *outcome) arguments() [][]byte {
 	if o.batch != nil {
-		return command.Unlogged(o.batch.argsOf(o.index))
+		return o.batch.sentArgs(o.index)
 	}
 	if o.forwarded != nil && len(o.forwarded.Request) > 0 {
 		return o.forwarded.args()

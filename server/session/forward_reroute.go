@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"time"
 
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
@@ -147,8 +146,11 @@ func (c *refusedCall) encode() *forwardedCall {
 	if c.exec != nil {
 		return c.session.loop.newForwardedExec(c.exec)
 	}
-	args := command.Unlogged(c.args)
+	args := c.sentArgs()
 	forwarded := c.session.loop.newForwardedCommand(c.session.host.Table.findWithSub(args), args)
 	forwarded.Write = hasSideEffects(c.entry)
+	if x := c.blocking; x != nil {
+		forwarded.wait = newForwardedWait(&request{call: c.call, args: args, announced: x.hasWaited}, c.session.loop.transport.Now())
+	}
 	return forwarded
 }

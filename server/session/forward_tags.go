@@ -49,6 +49,9 @@ func (b *batch) tagWrite(w *write) {
 	if w.stream != nil {
 		t = w.traceTag()
 		w.stream.NoteProtected()
+		if x := w.blocking; x != nil {
+			t.Blocked, t.Form = true, x.wanted.Form()
+		}
 	}
 	if w.mayPublishIn(b.owner) {
 		if w.messageID == 0 {
@@ -113,10 +116,7 @@ func publishedKind(e *Entry) pubsub.Kind {
 // TagPop describes the command that serves a blocked client, which is the last write of b. Any goroutine may call it.
 func (x *keyWait) TagPop(b *engine.Batch) {
 	if t := x.tag; t.Ledger != 0 {
-		t.Blocked = true
-		if !x.Reads {
-			t.Form = x.Wanted.Form()
-		}
+		t.Blocked, t.Form = true, x.Wanted.Form()
 		b.Tag(t)
 	}
 }

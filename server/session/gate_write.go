@@ -31,11 +31,12 @@ import (
 // write is a call in the form in which it is logged.
 type write struct {
 	*call
-	desc    *command.Command
-	args    [][]byte
-	program *script.Program // the script that it runs, or nil
-	size    int             // an upper bound on its size in the entry; set by admitWrite
-	fills   bool            // it may store a value under a cache lease
+	desc     *command.Command
+	args     [][]byte
+	program  *script.Program // the script that it runs, or nil
+	size     int             // an upper bound on its size in the entry; set by admitWrite
+	fills    bool            // it may store a value under a cache lease
+	blocking *batchedWait    // set if it serves a blocking command
 }
 
 // permit admits one write to a shard's log. Until the write has completed or the permit is released, its growth stays

@@ -155,6 +155,7 @@ type retries struct {
 	needsWorker   bool                    // it will run on a worker, and so on a later state than it is admitted for
 	needsLeader   bool                    // a replica could not answer it
 	fetchedScript bool                    // see fetchScript
+	foundNothing  bool                    // the blocking command has found nothing in a batch, and now waits
 	yielded       bool                    // the script has yielded in a batch, and continues on a worker
 }
 

@@ -2,6 +2,7 @@ package session
 
 import (
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/session/internal/readplan"
 )
@@ -48,10 +49,15 @@ func (s *session) run(r *request) step {
 		if desc.Tried {
 			return s.awaitLock(r)
 		}
+		if wanted, ok := desc.Wants(r.args, reply.Discard); ok {
+			if st := s.batchBlocking(r, &wanted); st != proceed {
+				return st
+			}
+		}
 		return s.awaitKeys(r)
 	case desc.Flags&command.Blocking != 0:
-		if _, waits := command.WantsEntries(desc, r.args); waits {
-			return s.awaitStreamEntries(r)
+		if wanted, waits := command.WantsEntries(desc, r.args); waits {
+			return s.readStreamsOrWait(r, &wanted)
 		}
 	}
 	if desc.Fills {

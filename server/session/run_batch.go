@@ -51,6 +51,9 @@ func (s *session) propose(r *request, ls *loopShard, w *write) step {
 	if ls.wantedTexts != nil && w.size < maxBatchBytes {
 		b.addWantedTexts()
 	}
+	if w.blocking != nil {
+		w.blocking.holdUnlessCertain(s, b, r.db)
+	}
 	b.addWrite(&p, w)
 	b.addRides(w.desc, r.db, w.args)
 	return inFlight

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/observe/stats"
 	"github.com/larder-db/larder/server/internal/observe/waits"
@@ -68,7 +67,7 @@ func (b *batch) reportLongestCall() {
 		took += b.timing.loading
 	}
 	if took >= waits.MinLongCommand {
-		summary := n.summarize(command.Unlogged(b.argsOf(longest)), timedClient{n.session}.Identify(), b.loop.host.Config.Load())
+		summary := n.summarize(b.sentArgs(longest), timedClient{n.session}.Identify(), b.loop.host.Config.Load())
 		b.loop.host.Node.Waits().NoteCommand(waits.LongCommand{Command: summary, Took: took, Ended: ended, Alongside: max(inLongCalls-n.took, 0), InLog: true})
 	}
 }

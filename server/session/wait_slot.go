@@ -52,11 +52,12 @@ func pollSlotWait(_ *session, state any, now time.Time) bool {
 // refusedCall is a call that was not applied, because of its slot's state or a leader change, and is to be retried.
 type refusedCall struct {
 	call
-	desc    *command.Command // with args, the logged form
-	args    [][]byte
-	local   bool   // it is a read
-	awaited uint16 // the slot that it waits for
-	until   time.Time
+	desc     *command.Command // with args, the logged form
+	args     [][]byte
+	blocking *batchedWait // nil unless it is a blocking command
+	local    bool         // it is a read
+	awaited  uint16       // the slot that it waits for
+	until    time.Time
 }
 
 // lacksSlot reports whether the shard does not currently own a slot of db, and returns the slot's state. It is false for
@@ -107,6 +108,7 @@ func (b *batch) handleRefusal(i int, r engine.Refusal) {
 		return
 	}
 	c := &refusedCall{call: n, desc: logged.Descriptor, args: resp.CloneArgs(b.argsOf(i)), local: logged.Local, awaited: r.Slot, until: time.Now().Add(s.host.retryTimeout)}
+	c.blocking = b.pending[i].blocking
 	if s.inCluster() && s.replies.IsOvertaken(n.seq, int(r.Slot)) {
 		c.fail(TryAgain) // a later call on the slot has already completed
 		return
@@ -144,6 +146,14 @@ func (q *refusedQueue) takeOvertaken(seq uint64, slot int, inCluster bool) (over
 	return overtaken
 }
 
+// sentArgs returns the arguments as the client has sent them.
+func (c *refusedCall) sentArgs() [][]byte {
+	if c.blocking != nil {
+		return c.blocking.args
+	}
+	return command.Unlogged(c.args)
+}
+
 // fail finishes the call with an error reply.
 func (c *refusedCall) fail(why error) {
 	c.slot = noSlot // it has overtaken no other call
@@ -153,6 +163,10 @@ func (c *refusedCall) fail(why error) {
 // rebatch passes a refused call through the gate and adds it to a batch again, or fails it. It returns false if the call must
 // keep waiting.
 func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool {
+	if c.blocking != nil && c.blocking.holds {
+		c.blocking.runAgain(&c.call)
+		return true
+	}
 	var why error
 	ls := s.loop.servingShard(rt, int(c.awaited), s.readOnly && c.local)
 	if ls == nil {
@@ -162,7 +176,7 @@ func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool 
 	}
 	var v verdict
 	if why == nil && !c.local {
-		if v = ls.checkCall(&c.call, command.Unlogged(c.args)); v.refusal != "" {
+		if v = ls.checkCall(&c.call, c.sentArgs()); v.refusal != "" {
 			why = DenialText(v.refusal)
 		}
 	}
@@ -177,7 +191,7 @@ func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool 
 		return true
 	}
 	// The slot may have moved to a shard that does not hold the script which the command names by hash.
-	w := write{call: &c.call, desc: c.desc, args: command.WithSource(c.desc, c.args, s.host.Scripts.Program)}
+	w := write{call: &c.call, desc: c.desc, args: command.WithSource(c.desc, c.args, s.host.Scripts.Program), blocking: c.blocking}
 	_, leased := command.LeaseOf(c.desc, c.args)
 	w.fills = leased || c.exec != nil && c.exec.hasFills
 	var p permit
@@ -190,6 +204,9 @@ func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool 
 	switch {
 	case b == nil:
 		p.release()
+	case c.blocking != nil && !c.blocking.isCertainIn(b, c.db): // it cannot wait, because later calls follow it
+		p.release()
+		c.fail(TryAgain)
 	case c.local:
 		b.addRead(w.call, w.desc, w.args, batchreads.Ticket{}, nil)
 	default:

@@ -25,7 +25,7 @@ import (
 // The timeout can end the wait only after a read has found nothing, because its reply states that there are no entries.
 //
 // XREADGROUP modifies its consumer group, so it goes through the log, but only after a read has shown that entries are
-// available.
+// available. If the loop can see that, at first or when the client is woken, the command joins a batch instead (wait_batch.go).
 
 // streamWait is the additional state of a keyWait for XREAD or XREADGROUP.
 type streamWait struct {
@@ -43,19 +43,28 @@ type streamWait struct {
 // finishes, because the worker may be consuming entries.
 var forStreamRead = &waitKind{name: "keys", blocked: true, running: true, timeout: writeKeysTimeout, tryCancel: tryCancelKeyWait}
 
-// awaitStreamEntries starts XREAD or XREADGROUP with BLOCK.
-func (s *session) awaitStreamEntries(r *request) step {
+// readStreamsOrWait starts XREAD or XREADGROUP with BLOCK.
+func (s *session) readStreamsOrWait(r *request, wanted *command.Wanted) step {
+	isGroup := r.entry.Descriptor.Flags&command.Write != 0
+	if isGroup {
+		if st := s.batchBlocking(r, wanted); st != proceed {
+			return st
+		}
+	}
 	ls, term, st := s.admitBlocking(r)
 	if st != proceed {
 		return st
+	}
+	if len(wanted.Keys) > maxWatched {
+		return s.reject(r, tooManyKeys)
+	}
+	if !isGroup && s.readReadyEntries(r, ls) {
+		return finished
 	}
 	x := s.keyWaits.allocate(r.args)
 	x.begin(r, ls.shard, term)
 	x.stream.resets = ls.shard.Engine.Keys().Anew()
 	x.Wanted, _ = command.WantsEntries(x.entry.Descriptor, x.args) // the caller has validated the arguments
-	if len(x.Wanted.Keys) > maxWatched {
-		return s.reject(r, tooManyKeys)
-	}
 	x.DB, x.Reads = r.db, true
 	x.stream.tracked = x.entry.Descriptor.Flags&command.ReadOnly != 0 && s.tracking.Tracks(r.caching)
 	if x.Wanted.Timeout > 0 {
@@ -63,6 +72,20 @@ func (s *session) awaitStreamEntries(r *request) step {
 	}
 	x.startStreamRead()
 	return inFlight
+}
+
+// readReadyEntries finishes an XREAD on the loop, and reports whether that was possible.
+func (s *session) readReadyEntries(r *request, ls *loopShard) bool {
+	defer s.loop.endRead()
+	if ls.lockedReader().Conflicts(r.entry.Descriptor, r.db, r.args) {
+		return false
+	}
+	found := streamReply{Writer: s.writer()}
+	if outcome, err := ls.read(new(r.engineCall(r.entry.Descriptor, r.args)), true, &found); err != nil || outcome != engine.Answered || found.waits {
+		return false
+	}
+	s.respond(r, found.Writer, s.loop.lap())
+	return true
 }
 
 // startStreamRead blocks the session and starts a worker that registers the client as a waiter and reads the streams.
@@ -345,9 +368,33 @@ func (x *keyWait) finishDeferredCancel() {
 
 // streamChanged reads the streams again after a key has changed. If a read is running, the new one follows it.
 func (x *keyWait) streamChanged() {
-	if x.stream.reading {
+	switch {
+	case x.stream.reading:
 		x.stream.changed = true
-		return
+	case x.mayJoinBatch():
+		x.resumeInBatch()
+	default:
+		x.startStreamRead()
 	}
-	x.startStreamRead()
+}
+
+// mayJoinBatch reports whether a woken client is a consumer that may take entries now.
+func (x *keyWait) mayJoinBatch() bool {
+	ls := x.session.loop.findShardState(x.shard)
+	if x.Group == "" || ls == nil || x.link.State() != mux.Responsive || x.HasHungUp() {
+		return false
+	}
+	hasNews, _ := ls.checkNews(x.DB, x.args)
+	return hasNews
+}
+
+// resumeInBatch runs the command of a woken consumer again. Unless that joins a batch, it passes the notification on.
+func (x *keyWait) resumeInBatch() {
+	s, commands := x.session, x.session.commandCount
+	s.keyWaits.current = nil
+	x.runAgain()
+	x.wait.end()
+	if isInBatch := s.commandCount == commands && s.replies.Finished() < s.holdUntil; !isInBatch {
+		x.wakeNextConsumer()
+	}
 }

@@ -400,6 +400,16 @@ func (r *Waiters) serveDatabase(db int) {
 // Any reports whether any client is blocked.
 func (r *Waiters) Any() bool { return r.count.Load() > 0 }
 
+// Has reports whether a client is blocked on a key.
+func (r *Waiters) Has(db int, key []byte) bool {
+	if !r.Any() {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.queues[db][string(key)] != nil
+}
+
 // Waiting returns the number of clients that are blocked on a key.
 func (r *Waiters) Waiting(db int, key []byte) (n int) {
 	r.mu.Lock()

@@ -149,7 +149,7 @@ func pfCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	var all hll.Registers
-	if _, ok := mergeHyperLogLogs(tx, args[1:], &all, w); ok {
+	if mergeHyperLogLogs(tx, args[1:], all.Merge, w) {
 		w.Int(cardinalityReply(tx, all.Count()))
 	}
 }
@@ -166,9 +166,8 @@ func cardinalityReply(tx *keyspace.Tx, estimate uint64) int64 {
 // elements.
 const registerElements = 128
 
-// mergeHyperLogLogs merges the HyperLogLogs at keys into all, and reports whether any of them is dense. On failure it
-// writes the error and returns ok false.
-func mergeHyperLogLogs(tx *keyspace.Tx, keys [][]byte, all *hll.Registers, w reply.Writer) (dense, ok bool) {
+// mergeHyperLogLogs calls merge with each of the HyperLogLogs at keys. On failure it writes the error and returns false.
+func mergeHyperLogLogs(tx *keyspace.Tx, keys [][]byte, merge func(sketch []byte) error, w reply.Writer) bool {
 	tx.StriveFor(registerElements)
 	repeats := readOnce(tx, keys)
 	for _, key := range keys {
@@ -178,18 +177,14 @@ func mergeHyperLogLogs(tx *keyspace.Tx, keys [][]byte, all *hll.Registers, w rep
 		tx.StriveFor(registerElements)
 		b, found, ok := lookupHyperLogLog(tx, key, w)
 		if !ok {
-			return false, false
+			return false
 		}
-		if !found {
-			continue
-		}
-		dense = dense || hll.IsDense(b)
-		if err := all.Merge(b); err != nil {
+		if found && merge(b) != nil {
 			w.Error(errCorruptHyperLogLog)
-			return false, false
+			return false
 		}
 	}
-	return dense, true
+	return true
 }
 
 func pfMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
@@ -198,26 +193,27 @@ func pfMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	s := hll.Sketch{Bytes: hll.New(), Ascending: true}
-	var all hll.Registers
-	dense := false
+	var sparse hll.Registers // the union of the sparse sketches
 	if found {
-		s.Bytes, dense = bytes.Clone(old), hll.IsDense(old) // copy it: the next lookup may delete an expired key
-		if all.Merge(old) != nil {
+		s.Bytes = bytes.Clone(old) // the next lookup may delete an expired key
+		if !hll.IsDense(old) && sparse.Merge(old) != nil {
 			w.Error(errCorruptHyperLogLog)
 			return
 		}
 	}
-	others, ok := mergeHyperLogLogs(tx, args[2:], &all, w)
-	if !ok {
+	merge := func(b []byte) error {
+		if !hll.IsDense(b) {
+			return sparse.Merge(b)
+		}
+		_ = s.MakeDense() // cannot fail, because the sketch has been validated
+		hll.MergeDense(s.Bytes, b)
+		return nil
+	}
+	if !mergeHyperLogLogs(tx, args[2:], merge, w) {
 		return
 	}
-	if dense || others {
-		_ = s.MakeDense() // cannot fail, because the merge validated the sketch
-	}
-	for register, run := range all {
-		if run > 0 {
-			_, _ = s.Raise(register, run) // likewise
-		}
+	for register, run := range sparse.Raised {
+		_, _ = s.Raise(register, run) // likewise
 	}
 	putHyperLogLog(tx, args[1], s.Bytes, found)
 	w.Simple(reply.OK)
@@ -236,7 +232,7 @@ func pfDebug(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	case isWord(args[1], "GETREG"):
 		if makeHyperLogLogDense(tx, args[2], b, w) {
 			var all hll.Registers
-			_, _ = mergeHyperLogLogs(tx, args[2:3], &all, w) // cannot fail for a dense sketch
+			mergeHyperLogLogs(tx, args[2:3], all.Merge, w) // cannot fail for a dense sketch
 			w.Array(len(all))
 			for _, run := range all {
 				w.Int(int64(run))

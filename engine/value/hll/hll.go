@@ -131,6 +131,39 @@ func (r *Registers) mergeDense(packed []byte) {
 	}
 }
 
+// Raised iterates over the registers above zero, in ascending order.
+func (r *Registers) Raised(yield func(register int, run uint8) bool) {
+	for first := 0; first < registers; first += 8 {
+		for eight := binary.LittleEndian.Uint64(r[first:]); eight != 0; {
+			shift := bits.TrailingZeros64(eight) &^ 7
+			if !yield(first+shift/8, uint8(eight>>shift)) {
+				return
+			}
+			eight &^= 0xff << shift
+		}
+	}
+}
+
+// MergeDense raises each register of the dense sketch to to that of the dense sketch from, without unpacking them.
+func MergeDense(to, from []byte) {
+	a, b := to[headerSize:denseSize], from[headerSize:denseSize]
+	for ; len(a) >= 2*groupSize && len(b) >= 2*groupSize; a, b = a[2*groupSize:], b[2*groupSize:] {
+		le := binary.LittleEndian
+		first, second := maxOfGroups(le.Uint64(a), le.Uint64(b)), maxOfGroups(le.Uint64(a[4:])>>16, le.Uint64(b[4:])>>16)
+		le.PutUint64(a, first|second<<48)
+		le.PutUint32(a[8:], uint32(second>>16))
+	}
+}
+
+// maxOfGroups returns the maximums of the eight dense registers in the low bits of a and b.
+func maxOfGroups(a, b uint64) uint64 {
+	const highBits, group = 0x8208_2082_0820, 1<<48 - 1
+	lowsAtLeast := (a | highBits) - b&^highBits
+	atLeast := (a&^b | lowsAtLeast&^(a^b)) & highBits
+	keepsA := atLeast<<1 - atLeast>>(registerBits-1)
+	return (a&keepsA | b&^keepsA) & group
+}
+
 // histogram has the number of registers with each value.
 type histogram [1 << registerBits]int32
 

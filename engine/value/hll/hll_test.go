@@ -2,6 +2,7 @@ package hll
 
 import (
 	"bytes"
+	"errors"
 	"testing"
 )
 
@@ -49,4 +50,29 @@ func FuzzSketch(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestMergeDenseTakesMaximums(t *testing.T) {
+	a, b := Sketch{Bytes: New()}, Sketch{Bytes: New()}
+	if err := errors.Join(a.MakeDense(), b.MakeDense()); err != nil {
+		t.Fatal(err)
+	}
+	var want Registers
+	for i := range registers { // every pair of values, at several positions in a group
+		pair := (i + i>>12*5) % 4096
+		x, y := uint8(pair%64), uint8(pair/64)
+		Put(a.Bytes, i, x)
+		Put(b.Bytes, i, y)
+		want[i] = max(x, y)
+	}
+	MergeDense(a.Bytes, b.Bytes)
+	var raised Registers
+	for i, run := range want.Raised {
+		raised[i] = run
+	}
+	for i := range registers {
+		if got := Get(a.Bytes, i); got != want[i] || raised[i] != want[i] {
+			t.Fatalf("register %d is %d after MergeDense and %d by Raised, want %d", i, got, raised[i], want[i])
+		}
+	}
 }

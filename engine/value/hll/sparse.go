@@ -157,17 +157,16 @@ func (s *Sketch) MakeDense() error {
 	if IsDense(s.Bytes) {
 		return nil
 	}
-	var r Registers
-	if err := r.Merge(s.Bytes); err != nil {
-		return err
-	}
 	b := make([]byte, denseSize)
 	copy(b, s.Bytes[:headerSize])
 	b[4] = dense
-	for i, v := range r {
-		if v > 0 {
-			Put(b, i, v)
+	err := eachRun(s.Bytes, func(first int, r run) {
+		for i := first; r.value > 0 && i < first+r.length; i++ {
+			Put(b, i, r.value)
 		}
+	})
+	if err != nil {
+		return err
 	}
 	s.Bytes = b
 	return nil

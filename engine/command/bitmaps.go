@@ -10,7 +10,7 @@ import (
 // bitmaps_combine.go.
 var bitmapCommands = []Command{
 	{
-		Name: "BITCOUNT", Arity: -2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: bitCount,
+		Name: "BITCOUNT", Arity: -2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: bitCount, Traits: copiesElements,
 		Group: "bitmap", Since: "2.6.0", Summary: "Counts the set bits in a string or in a range of it.",
 		Syntax: "key [range(start [end-unit-block(end [unit{BYTE|BIT}@7.0.0])])]", Complexity: "O(N)",
 	},
@@ -39,7 +39,7 @@ var bitmapCommands = []Command{
 		Syntax: "operation destkey key...", Complexity: "O(N)",
 	},
 	{
-		Name: "BITPOS", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: bitPos,
+		Name: "BITPOS", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: bitPos, Traits: copiesElements,
 		Group: "bitmap", Since: "2.8.7", Summary: "Returns the offset of the first set or clear bit in a string.",
 		Syntax: "key bit [index(start [end_index(end [index_unit{BYTE|BIT}@7.0.0])])]", Complexity: "O(N)",
 	},

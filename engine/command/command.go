@@ -73,7 +73,7 @@ const (
 	NoMulti                           // rejected inside MULTI
 	MovableKeys                       // key positions depend on the arguments
 	AllowBusy                         // allowed while a script is running too long
-	LongRead                          // a potentially slow read; runs on a worker over a view, never on an event loop
+	LongRead                          // a potentially slow read; runs on a worker over a view, unless it has GivesUpIfLong
 	TouchesAll                        // may change keys that it does not name: FLUSHALL, SWAPDB
 	RunsScript                        // runs a script, which may use undeclared keys; COMMAND hides Write and DenyOOM
 	NoMandatoryKeys                   // accepts keys, but may be called without any

@@ -119,9 +119,11 @@ func (s *jsonSelection) open(e keyspace.Entry) (ok bool) {
 	switch {
 	case !e.Long():
 		s.doc = document.Open(e.Value, s.budget)
+		s.tx.IndexDocument(s.doc, s.tx.DB(), s.key, e)
 		return true
 	case !s.budget.Legacy:
 		s.doc = document.OpenPieces(s.pieces(), s.budget)
+		s.tx.IndexDocument(s.doc, s.tx.DB(), s.key, e)
 		return s.check(s.budget.Err())
 	}
 	doc := s.tx.Whole(s.tx.DB(), s.key, e)

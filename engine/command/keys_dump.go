@@ -14,7 +14,7 @@ import (
 // dumpCommands serialize and deserialize values in Redis's RDB format.
 var dumpCommands = []Command{
 	{
-		Name: "DUMP", Arity: 2, Flags: ReadOnly | LongRead, Keys: oneKey(RO | Access), Do: dump,
+		Name: "DUMP", Arity: 2, Flags: ReadOnly | LongRead, Keys: oneKey(RO | Access), Do: dump, Traits: GivesUpIfLong,
 		Group: "generic", Since: "2.6.0", Summary: "Serializes the value of a key in Redis's format, for RESTORE.",
 		Syntax: "key", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output"},
@@ -35,10 +35,17 @@ const errBadPayload = "ERR DUMP payload version or checksum are wrong"
 
 const restoreSyntax = "key ttl serialized-value [REPLACE@3.0.0] [ABSTTL@5.0.0] [IDLETIME seconds@5.0.0] [FREQ frequency@5.0.0]"
 
+// maxLoopDump is the size in bytes of the largest value that DUMP serializes on an event loop.
+const maxLoopDump = 16 << 10
+
 func dump(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	e, ok := tx.Get(tx.DB(), args[1])
 	if !ok {
 		w.Null()
+		return
+	}
+	if tx.Mode() == keyspace.Reading && (e.Enc == value.Large || len(e.Value) > maxLoopDump) {
+		tx.GiveUp()
 		return
 	}
 	if out, ok := w.(reply.Spooler); ok && e.Enc == value.Large {

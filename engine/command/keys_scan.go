@@ -12,7 +12,7 @@ import (
 // scanCommands iterate over the keyspace.
 var scanCommands = []Command{
 	{
-		Name: "KEYS", Arity: 2, Flags: ReadOnly | LongRead, Do: keys, Traits: coversKeyspace | copiesElements,
+		Name: "KEYS", Arity: 2, Flags: ReadOnly | LongRead, Do: keys, Traits: GivesUpIfLong | coversKeyspace | copiesElements,
 		Group: "generic", Since: "1.0.0", Summary: "Returns all keys that match a glob pattern.",
 		Syntax: "pattern", Complexity: "O(N)",
 		Extra: "dangerous", Tips: []string{"request_policy:all_shards", "nondeterministic_output_order"},
@@ -100,28 +100,51 @@ func newKeyPattern(arg []byte) keyPattern {
 	return arg
 }
 
-// slot returns the slot of all keys that match, if the pattern has a hash tag before its first special character.
-func (p keyPattern) slot() (slot int, ok bool) {
-	prefix := []byte(p)
-	if i := bytes.IndexAny(prefix, `*?[\`); i >= 0 {
-		prefix = prefix[:i]
+// prefix returns the bytes before the pattern's first special character.
+func (p keyPattern) prefix() []byte {
+	if i := bytes.IndexAny(p, `*?[\`); i >= 0 {
+		return p[:i]
 	}
+	return p
+}
+
+// slot returns the slot of all keys that match, if the pattern's prefix has a hash tag.
+func (p keyPattern) slot() (slot int, ok bool) {
+	prefix := p.prefix()
 	_, rest, _ := bytes.Cut(prefix, []byte("{"))
 	return int(keyspace.Slot(prefix)), bytes.IndexByte(rest, '}') > 0
 }
 
+// skippablePrefix returns a prefix without which a key need not be compared with the pattern. A script is charged for every
+// comparison, so it skips none.
+func (p keyPattern) skippablePrefix(tx *keyspace.Tx) []byte {
+	if tx.Called() {
+		return nil
+	}
+	return p.prefix()
+}
+
 func keys(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	match := newGlobMatcher(tx, newKeyPattern(args[1]))
+	if tx.Mode() == keyspace.Reading && tx.MaxLen(tx.DB()) > keysBatchSize {
+		tx.GiveUp()
+		return
+	}
+	pattern := newKeyPattern(args[1])
+	match, prefix := newGlobMatcher(tx, pattern), pattern.skippablePrefix(tx)
 	found := reply.NewList(w)
 	defer found.Close()
 	for cursor := uint64(0); ; {
-		cursor = tx.Scan(tx.DB(), cursor, keysBatchSize, func(key []byte, _ keyspace.Entry) {
+		cursor = tx.ScanPrefix(tx.DB(), cursor, keysBatchSize, prefix, func(key []byte, _ keyspace.Entry) {
 			if match.matches(key) {
 				found.Add(key)
 			}
 		})
 		if cursor == 0 || match.done() {
 			break
+		}
+		if tx.Mode() == keyspace.Reading { // the tables hold many deleted keys
+			tx.GiveUp()
+			return
 		}
 	}
 	if !match.replyIfFailed(w) {
@@ -155,13 +178,14 @@ func scan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if slot, ok := o.pattern.slot(); ok && tx.Level() >= levelTaggedScans {
 		first, last = slot, slot
 	}
+	prefix := o.pattern.skippablePrefix(tx)
 	visit := func(key []byte, e keyspace.Entry) {
-		if match.matches(key) && (o.kind == nil || bytes.EqualFold(o.kind, []byte(e.Kind.String()))) {
+		if match.matches(key) && (o.kind == nil || isTypeName(o.kind, e.Kind.String())) {
 			found.Add(key)
 		}
 	}
 	next := match.scan(cursor, o.count, func(cursor uint64, count int) uint64 {
-		next := tx.Scan(tx.DB(), max(cursor, keyspace.SlotCursor(first)), count, visit)
+		next := tx.ScanPrefix(tx.DB(), max(cursor, keyspace.SlotCursor(first)), count, prefix, visit)
 		if keyspace.CursorSlot(next) > last {
 			return 0
 		}
@@ -170,6 +194,11 @@ func scan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !match.replyIfFailed(w) {
 		replyScan(tx, &found, next, w)
 	}
+}
+
+// isTypeName reports whether the argument of TYPE names a type.
+func isTypeName(arg []byte, name string) bool {
+	return string(arg) == name || bytes.EqualFold(arg, []byte(name))
 }
 
 const errInvalidCursor = "ERR invalid cursor"

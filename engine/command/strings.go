@@ -27,7 +27,7 @@ var stringCommands = []Command{
 		Syntax: "key decrement", Complexity: "O(1)",
 	},
 	{
-		Name: "GET", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: get,
+		Name: "GET", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: get, Traits: copiesElements,
 		Group: "string", Since: "1.0.0", Summary: "Returns the value of a string key.",
 		Syntax: "key", Complexity: "O(1)",
 	},
@@ -45,7 +45,7 @@ var stringCommands = []Command{
 		Syntax: "key [expiration{EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST}]", Complexity: "O(1)",
 	},
 	{
-		Name: "GETRANGE", Arity: 4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: getRange,
+		Name: "GETRANGE", Arity: 4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: getRange, Traits: copiesElements,
 		Group: "string", Since: "2.4.0", Summary: "Returns the substring between two byte offsets.",
 		Syntax: "key start end", Complexity: "O(N)",
 	},
@@ -76,7 +76,7 @@ var stringCommands = []Command{
 		Syntax: "key1 key2#0 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]", Complexity: "O(N*M)",
 	},
 	{
-		Name: "MGET", Arity: -2, Flags: ReadOnly | Fast, Keys: allKeys(RO | Access), Do: mGet,
+		Name: "MGET", Arity: -2, Flags: ReadOnly | Fast, Keys: allKeys(RO | Access), Do: mGet, Traits: copiesElements,
 		Group: "string", Since: "1.0.0", Summary: "Returns the values of multiple string keys.",
 		Syntax: "key...", Complexity: "O(N)",
 		Tips: []string{"request_policy:multi_shard"},
@@ -136,7 +136,7 @@ var stringCommands = []Command{
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "SUBSTR", Arity: 4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: getRange,
+		Name: "SUBSTR", Arity: 4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: getRange, Traits: copiesElements,
 		Group: "string", Since: "1.0.0", Summary: "Returns the substring between two byte offsets. Old name of GETRANGE.",
 		Syntax: "key start end", Complexity: "O(N)",
 	},

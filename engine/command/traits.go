@@ -24,6 +24,7 @@ const (
 	WaitsForReplicas    // may delay its reply like a Blocking command
 	RunsQuery           // evaluates a search query, so it queues for a search worker
 	KeyPlaceholder      // its first key argument is empty, and not a key, if further keys follow
+	GivesUpIfLong       // has LongRead, but may be tried on an event loop, where it gives up unless its input is small
 
 	takesSource      // args[1] is the source of a script
 	takesSHA         // args[1] is the hash of a script
@@ -40,7 +41,7 @@ const (
 	coversKeyspace   // reads or deletes all keys of a database, so in cluster mode it must cover all shards of the node
 	ignoresStreams   // never reads the entries of a stream, although its group may; see feedTraits
 	setsTTL          // changes at most the TTL of its key, or deletes it
-	copiesElements   // keeps no element or key of an iteration beyond the next; see keyspace.Tx.ReuseBuffers
+	copiesElements   // keeps no element, piece or key of an iteration beyond the next; see keyspace.Tx.ReuseBuffers
 )
 
 // Has reports whether the command has any of the traits.

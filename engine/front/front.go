@@ -120,6 +120,7 @@ type pageTable struct {
 	due   [Slots / pageSlots]int64 // lower bound of segment.due in each page; 0 if no segment has one
 
 	filters [Slots / pageSlots]pageFilter
+	used    [Slots / 64]uint64 // a bit for each slot that has entries, and for some others
 }
 
 var noPages pageTable

@@ -414,6 +414,11 @@ func (m *model) checkAll() {
 
 // checkStats recomputes the values that Stats reports, and compares them.
 func checkStats(t testing.TB, f *Front) {
+	for i := range f.segments {
+		if s := &f.segments[i]; s.table != 0 && s.n > 0 && f.spaces[s.space].nextUsedSlot(s.slot) != s.slot {
+			t.Fatalf("slot %d has entries, but scans would skip it", s.slot)
+		}
+	}
 	t.Helper()
 	var entries, live, keys, dirty, tombstones int64
 	for i := range f.segments {

@@ -173,7 +173,9 @@ func (f *Front) insert(si int32, hash uint64, r Ref) error {
 			s.table, s.homes, s.n = t, capacities[0], 0
 		}
 		if int(s.n) < room(s.homes) && insertCell(f.cells(s), s.homes, makeCell(s.fingerprint(hash), r)) {
-			s.n++
+			if s.n++; s.n == 1 {
+				f.spaces[s.space].used[s.slot/64] |= 1 << (s.slot % 64)
+			}
 			return nil
 		}
 		next, err := f.enlarge(si, hash)
@@ -330,6 +332,9 @@ func (f *Front) removeCell(si int32, i int) {
 	if s.n == 0 {
 		f.arena.release(s.table)
 		s.table, s.homes = 0, 0
+		if sp := f.spaces[s.space]; sp.slot(s.slot).seg == si {
+			sp.used[s.slot/64] &^= 1 << (s.slot % 64)
+		}
 		return
 	}
 	if int(s.n) < int(s.homes)/2 && s.homes > capacities[0] {

@@ -456,11 +456,18 @@ func (h *collectionHome) Node(id uint32) []byte {
 	return node
 }
 
-// detachedNode returns a node from the transaction's view. Each node is a step of a long read.
+// visitsPerStep is the number of visits of cached nodes that make one step of a long read.
+const visitsPerStep = 32
+
+// detachedNode returns a node from the transaction's view. Each node that it has to copy is a step of a long read.
 func (h *collectionHome) detachedNode(id uint32) ([]byte, error) {
-	h.tx.endStep()
-	hash := front.NodeHash(h.number, id)
-	return h.keyCopy.nodes.node(h.placement.slot, hash, front.AppendNodeKey(nil, h.placement.slot, hash))
+	v := h.keyCopy.nodes
+	copies := v.copies
+	node, err := v.node(h.placement.slot, front.NodeHash(h.number, id))
+	if h.tx.view.visits++; v.copies != copies || h.tx.view.visits%visitsPerStep == 0 {
+		h.tx.endStep()
+	}
+	return node, err
 }
 
 // RecycleLeaf is called by iterations over the collection.

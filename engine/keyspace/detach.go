@@ -112,7 +112,9 @@ func (ks *Keyspace) newKeyViewLocked(db int) (*scanView, error) {
 		return nil, err
 	}
 	walk := ks.front.BeginSparseView([]*front.Space{ks.mu.dbs[db]}, ks.maxViewChanges())
-	return &scanView{ks: ks, walk: walk, store: sv, merger: merger{dropped: ks.mu.drops.all}, slots: ks.tablesOfLocked(ks.mu.dbs[db])}, nil
+	v := &scanView{ks: ks, walk: walk, store: sv, merger: merger{dropped: ks.mu.drops.all}, slots: ks.tablesOfLocked(ks.mu.dbs[db])}
+	v.ownership, v.keySlots = ks.Ownership(), ks.SlotsOf(db)
+	return v, nil
 }
 
 const (
@@ -276,9 +278,11 @@ type nodeView struct {
 	cache          [16]cachedNode // the last element is reserved for nodes above maxSmallNode
 	nextCacheIndex int
 	spare          []byte // of a recycled node
+	copies         int    // nodes that were in no cache
 	fillsLeft      int    // cold nodes that may still be loaded into the front
 	nodesLeft      *int   // if not nil, the nodes that the read may still visit
 	ahead          nodesAhead
+	revisited      revisitedNodes
 	pieces         pieceLists
 	diskTimer      diskTimer
 	hasMissed      bool // a node has been read from the store
@@ -294,6 +298,50 @@ type cachedNode struct {
 	node   []byte
 	used   bool // since the cache last considered replacing it, as the pages of a walk always are
 	isCopy bool // of the front's node, so it shares no memory with others
+}
+
+// revisitedNodes keeps the nodes to which a read returns after they have left the nodeView's cache, as one does that looks up
+// many members. An iteration leaves only its hashes here.
+type revisitedNodes struct {
+	byHash *[revisitedSlots]cachedNode // nil until it is needed
+	bytes  int
+}
+
+const (
+	revisitedSlots    = 256
+	maxRevisitedBytes = 512 << 10
+)
+
+func (r *revisitedNodes) slotOf(hash uint64) *cachedNode {
+	return &r.byHash[hash%revisitedSlots] // distinct for consecutive IDs; see front.NodeHash
+}
+
+func (r *revisitedNodes) find(slot uint16, hash uint64) []byte {
+	if r.byHash == nil {
+		return nil
+	}
+	if c := r.slotOf(hash); c.hash == hash && c.slot == slot {
+		return c.node
+	}
+	return nil
+}
+
+// add records that a node was copied. If that has happened before, it keeps the copy if it has room, and reports whether it did.
+func (r *revisitedNodes) add(slot uint16, hash uint64, node []byte) bool {
+	if r.byHash == nil {
+		r.byHash = new([revisitedSlots]cachedNode)
+	}
+	c := r.slotOf(hash)
+	if c.hash != hash || c.slot != slot {
+		r.bytes -= len(c.node)
+		*c = cachedNode{slot: slot, hash: hash}
+		return false
+	}
+	if r.bytes+len(node) > maxRevisitedBytes {
+		return false
+	}
+	c.node, r.bytes = node, r.bytes+len(node)
+	return true
 }
 
 // maxViewFills limits the nodes that one detached read loads into the front. Without it, iterating over a cold
@@ -326,20 +374,24 @@ func (ks *Keyspace) newCollectionViewLocked(sp *front.Space, number uint64) (*no
 }
 
 // node returns an immutable copy of a node as of the snapshot, or errNodeMissing.
-func (v *nodeView) node(slot uint16, hash uint64, key []byte) ([]byte, error) {
+func (v *nodeView) node(slot uint16, hash uint64) ([]byte, error) {
 	if v.nodesLeft != nil {
 		if *v.nodesLeft == 0 {
 			return nil, ErrLongRead
 		}
 		*v.nodesLeft--
 	}
+	if node := v.revisited.find(slot, hash); node != nil {
+		return node, nil
+	}
 	for i := range v.cache {
-		if c := &v.cache[i]; c.node != nil && c.slot == slot && c.hash == hash {
+		if c := &v.cache[i]; c.hash == hash && c.slot == slot && c.node != nil {
 			c.used = true
 			return c.node, nil
 		}
 	}
-	ks := v.ks
+	v.copies++
+	ks, key := v.ks, front.AppendNodeKey(nil, slot, hash)
 	ks.mu.RLock()
 	it, known := v.walk.Lookup(v.space, slot, hash, key)
 	node := v.clone(it.Value)
@@ -355,6 +407,9 @@ func (v *nodeView) node(slot uint16, hash uint64, key []byte) ([]byte, error) {
 		if node, err = v.readStored(slot, hash, key); err != nil {
 			return nil, err
 		}
+	}
+	if v.copies > len(v.cache) && len(node) <= maxSmallNode && v.revisited.add(slot, hash, node) {
+		return node, nil
 	}
 	index := len(v.cache) - 1
 	if len(node) <= maxSmallNode {
@@ -378,7 +433,7 @@ func (v *nodeView) clone(node []byte) []byte {
 
 // recycle lets the next node overwrite one that is no longer in use.
 func (v *nodeView) recycle(slot uint16, hash uint64) {
-	for i := range v.cache[:len(v.cache)-1] {
+	for i := range v.cache {
 		if c := &v.cache[i]; c.isCopy && c.slot == slot && c.hash == hash {
 			v.spare, *c = c.node, cachedNode{}
 			return

@@ -187,6 +187,7 @@ func (ks *Keyspace) indexListenerLocked() IndexListener {
 // keyChanged reports a change of a key to the running exports, the feeds and the index listener.
 func (tx *Tx) keyChanged(db int, key []byte) {
 	tx.ks.trackKeyChange(db, key)
+	tx.ks.documents.keyChanged(key)
 	tx.traceWrite(db, key, false)
 	if tx.feeds != nil {
 		tx.feeds.keyChanged(db, key, tx.notify.streamChange != changesAnything)

@@ -74,6 +74,7 @@ type Keyspace struct {
 	longScripts LongScripts
 
 	directories collection.Directories // see directories.go
+	documents   indexedDocuments
 
 	trace *lossTrace // nil unless the log is replayed after a salvage
 

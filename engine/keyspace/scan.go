@@ -54,8 +54,13 @@ type scannedEntry struct {
 // skipped, but hashes whose fields have all expired are not. Scan loads no values: the entry's Kind and Expire are set,
 // but its Value is empty. visit must not use the transaction.
 func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e Entry)) (next uint64) {
+	return tx.ScanPrefix(db, cursor, count, nil, visit)
+}
+
+// ScanPrefix is like Scan, but may omit the keys that lack a prefix. They still count.
+func (tx *Tx) ScanPrefix(db int, cursor uint64, count int, prefix []byte, visit func(key []byte, e Entry)) (next uint64) {
 	if tx.view.scan != nil {
-		return tx.view.scan.scan(tx, count, visit)
+		return tx.view.scan.scan(tx, count, prefix, visit)
 	}
 	slot, hash, ok := positionOf(cursor)
 	if !ok {
@@ -69,6 +74,14 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 	bits, last := tx.cursorGroupBits(), cursor
 	for n := 0; ; {
 		step := max(count-n, 1)
+		if to, passed, ok := tx.scanResident(db, front.Position{Slot: slot, Hash: hash}, step, prefix, visit); ok {
+			tx.endStep()
+			if n += passed; to.Slot == front.Slots || n >= count {
+				return cursorOf(to.Slot, to.Hash)
+			}
+			slot, hash = to.Slot, to.Hash
+			continue
+		}
 		switch tx.source {
 		case fromView:
 			step = min(step, detachedScanStep)
@@ -103,6 +116,7 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 type scanLists struct {
 	front, merged []scannedEntry
 	keys          copyBuffer // see Tx.ReuseBuffers
+	resident      keyCopies
 }
 
 var scanListPool = sync.Pool{New: func() any { return new(scanLists) }}
@@ -470,6 +484,10 @@ type scanView struct {
 	more       bool // the walk has more ranges
 	done       bool
 	slots      map[uint32]*SlotTable // by namespace
+
+	// Fields of a view of one database's key names; see stepResident.
+	ownership *Ownership
+	keySlots  *SlotTable
 }
 
 // tablesOfLocked returns the slot tables of namespaces of keys, by their numbers.
@@ -565,8 +583,19 @@ func (v *scanView) close() error {
 
 // scan implements Tx.Scan over the view. It resumes where the previous call stopped, and returns 1 if more keys remain,
 // or else 0.
-func (v *scanView) scan(tx *Tx, count int, visit func([]byte, Entry)) uint64 {
+func (v *scanView) scan(tx *Tx, count int, prefix []byte, visit func([]byte, Entry)) uint64 {
 	for n := 0; n < count; {
+		if passed, ok, err := v.stepResident(tx, prefix, visit); err != nil {
+			tx.fail(err)
+			return 0
+		} else if ok {
+			n += passed
+			tx.endStep()
+			if v.done {
+				return 0
+			}
+			continue
+		}
 		if tx.reusesBuffers && !v.midRange {
 			v.merger.copies.reuse()
 		}

@@ -1,5 +1,7 @@
 package keyspace
 
+import "github.com/larder-db/larder/engine/front"
+
 // Scans work on positions of 62 bits. Many clients keep a cursor in a double, which holds 53 bits, and Lua and PHP
 // print only 14 digits of it. From feature level 5, clients therefore get short cursors: the upper 40 bits of a
 // position. The positions that share those bits form a group. A page always ends between two groups, so a short cursor
@@ -9,7 +11,7 @@ package keyspace
 // position that is small enough to be mistaken for a short cursor has a probability of 2^-22.
 const (
 	shortCursorLevel = 5
-	groupBits        = 22
+	groupBits        = front.GroupBits
 	maxShortCursor   = 1<<(62-groupBits) - 1
 )
 

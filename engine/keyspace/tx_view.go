@@ -19,6 +19,7 @@ type txView struct {
 	scan *scanView // for scans
 
 	pace      func() // see DetachOptions.Pace
+	visits    int    // of nodes
 	diskTimer diskTimer
 }
 

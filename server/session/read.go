@@ -58,7 +58,9 @@ func (s *session) describeRead(r *request, ls *loopShard, form readplan.Form) {
 	}
 	switch form {
 	case readplan.Command:
-		p.Traits |= traitIf(readplan.Long, r.entry.Descriptor.Flags&command.LongRead != 0)
+		desc := r.entry.Descriptor
+		triesLoop := desc.Has(command.GivesUpIfLong) && p.Role == readplan.Leader && sh.Engine.Keys().AllWarm()
+		p.Traits |= traitIf(readplan.Long, desc.Flags&command.LongRead != 0 && !triesLoop)
 	case readplan.Script, readplan.TriedScript:
 		p.Traits |= traitIf(readplan.Long, r.yielded) | traitIf(readplan.AllWarm, sh.Engine.Keys().AllWarm())
 	case readplan.Transaction:

@@ -7,6 +7,8 @@ const (
 	outBufferSize = 16 << 10
 	// maxTailSize is the length at which the tail is sealed, so that growing it stays cheap.
 	maxTailSize = 64 << 10
+	// maxSplitWrite is the length of the longest write that is copied into recycled buffers.
+	maxSplitWrite = 1 << 20
 	// minOwnedSize is the length below which WriteOwned copies, because that is cheaper than a separate chunk.
 	minOwnedSize = 4 << 10
 	// minSharedSpool is the length below which spooled bytes are copied: a reference pins whole blocks, and needs a write of its own.
@@ -36,7 +38,7 @@ func (o *output) writableTail() *[]byte {
 // would copy it, and leave garbage of several times its size.
 func (o *output) write(p []byte) {
 	tail := o.writableTail()
-	for len(*tail)+len(p) > outBufferSize && cap(*tail) == outBufferSize && len(p) <= maxTailSize {
+	for len(*tail)+len(p) > outBufferSize && cap(*tail) == outBufferSize && len(p) <= maxSplitWrite {
 		room := outBufferSize - len(*tail)
 		*tail, p = append(*tail, p[:room]...), p[room:]
 		o.seal()

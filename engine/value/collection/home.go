@@ -84,7 +84,7 @@ type Home interface {
 	// PeekNode fills dst with the bytes of a node from an offset on, and with zeros beyond its end. It returns false if the caller has to use Node instead.
 	PeekNode(dst []byte, id uint32, offset int) bool
 
-	// RecycleLeaf reports that an iteration has left a leaf, so a copy of it can be reused.
+	// RecycleLeaf reports that an iteration has left a leaf or a piece, so a copy of it can be reused.
 	// Only the iteration's caller may still have slices of it.
 	RecycleLeaf(id uint32)
 

@@ -166,6 +166,7 @@ func (s *String) Range(from, to int) iter.Seq[[]byte] {
 			if len(piece) > 0 && !yield(piece) {
 				return
 			}
+			s.home.RecycleLeaf(id)
 			if rest := n - len(piece); rest > 0 && !yield(zeros[:rest]) {
 				return
 			}

@@ -7,6 +7,7 @@
 //
 //	node.go        the encoding of nodes
 //	tree.go        access to a document that is stored in pieces
+//	index.go       cached offsets of the children of large containers
 //	budget.go      the limits on a command's CPU time and memory
 //	parse.go       the JSON parser
 //	decimal.go     conversion of numbers on which strconv is slow

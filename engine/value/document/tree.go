@@ -37,6 +37,11 @@ type Tree struct {
 	window window     // the most recently read bytes
 	recent *[8]window // cache of pieces of source
 	oldest int        // index of the entry of recent to replace next
+
+	// See UseIndexes.
+	indexes    *Indexes
+	version    Version
+	indexLimit int64
 }
 
 // A span is a part of an edited document. It ends where the next one starts.
@@ -292,6 +297,9 @@ func (t *Tree) Each(at int, yield func(name []byte, value int)) {
 
 // member returns the offset of the value of an object's member, or -1.
 func (t *Tree) member(at int, wanted []byte) int {
+	if x := t.indexOf(at); x != nil {
+		return x.member(t, wanted)
+	}
 	if t.flat != nil {
 		return memberOffset(t.flat, at, wanted)
 	}
@@ -307,6 +315,9 @@ func (t *Tree) member(at int, wanted []byte) int {
 
 // Element returns the offset of the i-th element of the array at an offset. For i equal to the array's length, it returns the array's end.
 func (t *Tree) Element(at, i int) int {
+	if x := t.indexOf(at); x != nil && i < len(x.cells) {
+		return int(x.cells[i])
+	}
 	if t.flat != nil {
 		return elementOffset(t.flat, at, i)
 	}

@@ -105,7 +105,7 @@ func (srv *Server) commandStats() (list []metrics.Command) {
 	if srv.scrapeBlocked.Load() {
 		return nil
 	}
-	for id, stat := range srv.host.ObservedTotals().Stats {
+	for id, stat := range srv.host.ObservedCommands() {
 		if stat.Timed() > 0 {
 			list = append(list, metrics.Command{Name: srv.host.Table.Names[id], CommandStat: stat})
 		}

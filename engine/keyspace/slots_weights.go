@@ -108,16 +108,16 @@ func addSlotSizes(sizes []float64, sp *front.Space, averages []slotAverage, fall
 	return sum
 }
 
-// SlotKeys returns the number of keys in each slot of a database, including expired keys that have not been deleted yet.
-// Importing and foreign slots have none. It does no I/O.
-func (ks *Keyspace) SlotKeys(db int) []int64 {
-	counts := make([]int64, SlotCount)
+// SlotKeys returns the number of keys in each slot of a database from first to last, including expired keys that have not been deleted
+// yet. Importing and foreign slots have none. It does no I/O.
+func (ks *Keyspace) SlotKeys(db, first, last int) []int64 {
+	counts := make([]int64, last-first+1)
 	ks.RLock()
 	defer ks.RUnlock()
 	sp, table := ks.mu.dbs[db], ks.SlotsOf(db)
-	for slot := range uint16(SlotCount) {
-		if table.visible(slot) {
-			counts[slot] = int64(sp.SlotLen(slot))
+	for i := range counts {
+		if slot := uint16(first + i); table.visible(slot) {
+			counts[i] = int64(sp.SlotLen(slot))
 		}
 	}
 	return counts

@@ -45,7 +45,7 @@ func TestSlotWeightsReflectLargeValues(t *testing.T) {
 				t.Errorf("the measurement has changed the entries in memory from %d to %d", entries, got)
 			}
 			h.del("{large}1") // the weights follow the number of keys without a measurement
-			weights, counts := h.SlotWeights(), h.SlotKeys(0)
+			weights, counts := h.SlotWeights(), h.SlotKeys(0, 0, SlotCount-1)
 			for _, s := range slots {
 				slot := Slot([]byte(s.tag))
 				if s.tag == "large" {

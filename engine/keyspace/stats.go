@@ -51,6 +51,19 @@ func (ks *Keyspace) Len(db int) int64 {
 func (ks *Keyspace) Stats() Stats {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
+	return ks.statsLocked()
+}
+
+// TryStats returns Stats and Changes, unless that would have to wait for the lock.
+func (ks *Keyspace) TryStats() (s Stats, changes int64, ok bool) {
+	if !ks.mu.TryRLock() {
+		return s, 0, false
+	}
+	defer ks.mu.RUnlock()
+	return ks.statsLocked(), ks.mu.changes, true
+}
+
+func (ks *Keyspace) statsLocked() Stats {
 	s := Stats{Stats: ks.front.Stats(), Budget: ks.budget.Load(), Evicted: ks.evictedBytes.Load(), Misses: ks.fills.requests.Load(), Cold: !ks.front.AllComplete()}
 	for _, sp := range ks.mu.dbs[Databases:] {
 		s.Notes += sp.Len()

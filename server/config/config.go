@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/larder-db/larder/internal/lock"
@@ -101,25 +102,44 @@ func (c *Config) OnRewrite(users func() []User) {
 func (c *Config) Get(patterns ...string) []Pair {
 	v := c.Load()
 	var pairs []Pair
-	for _, d := range directives {
-		if d.Flags&FileOnly != 0 {
-			continue
-		}
-		for _, name := range append([]string{d.Name}, d.Aliases...) {
-			if spelled, ok := firstMatch(patterns, name, d.Flags&Unlisted == 0); ok {
-				pairs = append(pairs, Pair{spelled, redactedValue(d.Name, d.setting.get(v))})
-			}
+	isGlob := make([]bool, len(patterns))
+	for i, p := range patterns {
+		isGlob[i] = strings.ContainsAny(p, "[*?")
+	}
+	for _, n := range gettableNames() {
+		if spelled, ok := firstMatch(patterns, isGlob, n.name, n.listed); ok {
+			pairs = append(pairs, Pair{spelled, n.value(v)})
 		}
 	}
 	return pairs
 }
 
+// gettableName is a name or alias that CONFIG GET knows.
+type gettableName struct {
+	name   string
+	listed bool
+	value  func(v *Values) string
+}
+
+var gettableNames = sync.OnceValue(func() (names []gettableName) {
+	for _, d := range directives {
+		if d.Flags&FileOnly != 0 {
+			continue
+		}
+		value := func(v *Values) string { return redactedValue(d.Name, d.setting.get(v)) }
+		for _, name := range append([]string{d.Name}, d.Aliases...) {
+			names = append(names, gettableName{name, d.Flags&Unlisted == 0, value})
+		}
+	}
+	return names
+})
+
 // firstMatch reports whether a pattern matches name, and returns the name as CONFIG GET spells it. Patterns with
 // wildcards count only if listed is set.
-func firstMatch(patterns []string, name string, listed bool) (spelled string, ok bool) {
-	for _, p := range patterns {
-		if !strings.ContainsAny(p, "[*?") {
-			if strings.EqualFold(p, name) {
+func firstMatch(patterns []string, isGlob []bool, name string, listed bool) (spelled string, ok bool) {
+	for i, p := range patterns {
+		if !isGlob[i] {
+			if len(p) == len(name) && strings.EqualFold(p, name) {
 				return p, true
 			}
 		} else if listed && matchName(p, name) {

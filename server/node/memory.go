@@ -4,12 +4,14 @@ import (
 	"context"
 	"runtime/debug"
 	"runtime/metrics"
+	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/internal/limits/memory"
+	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/internal/work"
 )
@@ -97,10 +99,13 @@ type MemoryFigures struct {
 	Clients int64           // client sessions and their buffers; filled in by callers that need it
 }
 
+// residentSize is sampled as often as by redis-server.
+var residentSize = background.Recent[int64]{MaxAge: 100 * time.Millisecond, Read: process.ResidentSize}
+
 // Memory returns the current memory usage. It does not wait for long log entries.
 func (n *Node) Memory() MemoryFigures {
 	m := MemoryFigures{Startup: n.StartHeap}
-	n.refreshSummaries() // the waits for busy shards overlap
+	n.refreshBusySummaries()
 	n.Each(func(sh *Shard) {
 		keys, summary := sh.Engine.Keys(), sh.core.Summary.Get()
 		m.Keys = addStats(m.Keys, summary.Stats)
@@ -116,7 +121,7 @@ func (n *Node) Memory() MemoryFigures {
 	m.Front, m.Dataset = m.Keys.Resident, m.Keys.Live-m.Keys.Spilled
 	m.Used = m.Front + m.Cache + m.Heap + n.Serving().Mapped()
 	m.Peak = n.memory.NotePeak(m.Used)
-	if m.RSS = process.ResidentSize(); m.RSS == 0 {
+	if m.RSS = residentSize.Get(); m.RSS == 0 {
 		m.RSS = m.Front + m.Cache + m.Runtime
 	}
 	for _, keys := range m.Keys.Keys {

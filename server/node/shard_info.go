@@ -36,6 +36,7 @@ const (
 
 // ShardFigures returns the metrics of all open shards except the meta group.
 func (n *Node) ShardFigures() (list []ShardFigures) {
+	n.refreshBusySummaries()
 	n.Each(func(sh *Shard) {
 		summary := sh.core.Summary.Get()
 		f := ShardFigures{ID: sh.ID, Raft: sh.Group.Stats(), Store: sh.Engine.Keys().StoreMetrics(), Keys: summary.KeyCount(), Budget: summary.Stats.Budget}
@@ -140,6 +141,22 @@ func (n *Node) refreshSummaries() {
 func (n *Node) HasBusyShard() (busy bool) {
 	n.Each(func(sh *Shard) { busy = sh.core.IsBusy() || busy })
 	return busy
+}
+
+// refreshBusySummaries lets the waits for the summaries of several busy shards overlap.
+func (n *Node) refreshBusySummaries() {
+	n.Each(func(sh *Shard) {
+		if _, active := sh.Group.Applying(); active {
+			sh.core.Summary.Refresh()
+		}
+	})
+}
+
+// KeyStats returns the combined statistics of the shards' keys, as in Memory.
+func (n *Node) KeyStats() (s keyspace.Stats) {
+	n.refreshBusySummaries()
+	n.Each(func(sh *Shard) { s = addStats(s, sh.Summary().Stats) })
+	return s
 }
 
 // Summary returns statistics for display. It does not wait for a long log entry.

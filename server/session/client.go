@@ -187,11 +187,17 @@ func (c Client) Wrote(sh *node.Shard) {
 func (l *Loop) Clients() iter.Seq[Client] {
 	return func(yield func(Client) bool) {
 		census := origin.Census{}
+		var forwarded []*session
 		for _, s := range l.sessions {
-			census.Add(s.origin)
+			if s.origin != nil {
+				census.Add(s.origin)
+				forwarded = append(forwarded, s)
+			} else if !s.listener.Node && !yield(Client{s}) {
+				return
+			}
 		}
-		for _, s := range l.sessions {
-			if !s.listener.Node && !census.IsSurplus(s.origin) && !yield(Client{s}) {
+		for _, s := range forwarded {
+			if l.sessions[s.conn.ID()] == s && !s.listener.Node && !census.IsSurplus(s.origin) && !yield(Client{s}) {
 				return
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/rights"
@@ -95,29 +96,42 @@ type Table struct {
 	byName         map[string]*Entry // by the name that clients use, in lower case
 	byOriginalName map[string]*Entry // by the name before rename-command, in lower case
 	byRow          map[*command.Command]*Entry
-	Names          []string // names in the statistics, indexed by Entry.ID
+	Names          []string                  // names in the statistics, indexed by Entry.ID
+	flags          []command.Flags           // likewise
+	callable       []*Entry                  // see All
+	encoded        [2]atomic.Pointer[[]byte] // see EncodedCommands
 
 	renames string // renamed commands for scripts, in the format of rights.WithRenames
 }
 
-// WriteCalls returns the number of calls of write commands in statistics that are indexed by Entry.ID.
-func (t *Table) WriteCalls(stats []stats.CommandStat) (calls uint64) {
-	for desc, e := range t.byRow {
-		if desc.Flags&command.Write != 0 {
-			calls += stats[e.ID].Calls
-		}
+// EncodedCommands returns the reply of COMMAND, which cluster clients request for every connection. It keeps what write has produced.
+func (t *Table) EncodedCommands(resp3 bool, write func(w *resp.Writer)) []byte {
+	kept := &t.encoded[0]
+	if resp3 {
+		kept = &t.encoded[1]
 	}
-	return calls
+	if kept.Load() == nil {
+		w := resp.Writer{RESP3: resp3}
+		write(&w)
+		kept.Store(&w.Buf)
+	}
+	return *kept.Load()
 }
 
-// ReadCalls returns the number of calls of commands that read keys and write none.
-func (t *Table) ReadCalls(stats []stats.CommandStat) (calls uint64) {
-	for desc, e := range t.byRow {
-		if desc.Flags&command.ReadOnly != 0 {
-			calls += stats[e.ID].Calls
+// sum adds up statistics that are indexed by Entry.ID.
+func (t *Table) sum(commands []stats.CommandStat) (s stats.CommandSums) {
+	for id := range commands {
+		c := &commands[id]
+		s.Calls, s.Spent = s.Calls+c.Calls, s.Spent+c.Spent
+		if t.flags[id]&command.Write != 0 {
+			s.WriteCalls += c.Calls
+		}
+		if t.flags[id]&command.ReadOnly != 0 {
+			s.ReadCalls += c.Calls
 		}
 	}
-	return calls
+	s.Restores = commands[t.byOriginalName["restore"].ID].Calls
+	return s
 }
 
 // NewTable builds a table of the engine's commands, the transaction commands and the server commands in families.
@@ -127,7 +141,7 @@ func NewTable(renames func(name string) (string, bool), thresholds func() comman
 	t := &Table{byName: map[string]*Entry{}, byOriginalName: map[string]*Entry{}, byRow: map[*command.Command]*Entry{}}
 	add := func(name string, e *Entry) {
 		e.ID, e.Name = len(t.Names), name
-		t.Names = append(t.Names, name)
+		t.Names, t.flags = append(t.Names, name), append(t.flags, e.Descriptor.Flags)
 		t.byRow[e.Descriptor] = e
 		e.namesDatabases = e.Descriptor.NamesDatabases()
 		e.rewritable = e.namesDatabases || e.Descriptor.Builds || name == "himport|set"
@@ -187,6 +201,7 @@ func NewTable(renames func(name string) (string, bool), thresholds func() comman
 			add(strings.ToLower(e.Descriptor.Name+"|"+sub.Descriptor.Name), sub)
 		}
 	}
+	t.callable = slices.SortedFunc(maps.Values(t.byName), func(a, b *Entry) int { return a.ID - b.ID })
 	himport := t.byOriginalName["himport"]
 	t.Sub(himport, []byte("SET")).pairsEntry = t.Sub(himport, []byte("PAIRS"))
 	return t
@@ -230,12 +245,8 @@ func (t *Table) Sub(e *Entry, name []byte) *Entry {
 	return nil
 }
 
-// All returns the top-level commands that clients can call, ordered by ID.
-func (t *Table) All() []*Entry {
-	list := slices.Collect(maps.Values(t.byName))
-	slices.SortFunc(list, func(a, b *Entry) int { return a.ID - b.ID })
-	return list
-}
+// All returns the top-level commands that clients can call, ordered by ID. The caller must not modify the list.
+func (t *Table) All() []*Entry { return t.callable }
 
 // Subs returns the subcommands of e.
 func (t *Table) Subs(e *Entry) []*Entry { return e.subs }

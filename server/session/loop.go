@@ -49,6 +49,7 @@ type Loop struct {
 	discard           *session    // placeholder that receives the replies to internal calls
 	draining          *drainPhase // nil until the server stops
 	loginDeadlines    accounts.Deadlines
+	census            *clientCensus // the last one, or nil
 
 	slotSampler slotstats.Sampler // last, because its samples would separate the other fields by several pages
 }

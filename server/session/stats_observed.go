@@ -11,6 +11,7 @@ import (
 // observedStats has the statistics that INFO and the metrics need from all event loops. A loop may be waiting for a shard.
 type observedStats struct {
 	totals     background.Published[stats.Totals]
+	commands   background.Published[[]stats.CommandStat]
 	hotKeys    background.Published[[]hotkeys.Window]
 	usageFlush background.Published[[]struct{}] // its results are in the accounts
 }
@@ -18,13 +19,14 @@ type observedStats struct {
 func (o *observedStats) init(h *Host) {
 	busy := func() bool { return h.Node.HasBusyShard() }
 	o.totals.Init(h.Totals, busy)
-	o.totals.Set(stats.Totals{Stats: make([]stats.CommandStat, len(h.Table.Names))})
+	o.commands.Init(h.commandStats, busy)
 	o.usageFlush.Init(h.flushUsage, busy)
 	o.hotKeys.Init(func() []hotkeys.Window { return Ask(h, (*Loop).HotKeysWindow) }, busy)
 }
 
 func (o *observedStats) close() {
 	o.totals.Close()
+	o.commands.Close()
 	o.usageFlush.Close()
 	o.hotKeys.Close()
 }
@@ -39,6 +41,10 @@ func (d nodeSessions) Lookups() (hits, misses [keyspace.Databases]uint64) {
 	}
 	return hits, misses
 }
+
+// ObservedCommands returns the statistics of each command by Entry.ID, which the caller must not modify. While a shard is busy, it
+// returns the last result, which may be empty.
+func (h *Host) ObservedCommands() []stats.CommandStat { return h.observed.commands.Get() }
 
 // ObservedHotKeys returns the last window of key counts of each loop, without waiting for a busy shard.
 func (h *Host) ObservedHotKeys() []hotkeys.Window { return h.observed.hotKeys.Get() }

@@ -54,3 +54,15 @@ func TestResponseTimesIncludeWaits(t *testing.T) {
 		t.Errorf("the slowest of %d responses took %v, want at least a minute for one of 2", ts.timedResponses(), got)
 	}
 }
+
+// A loop with many sessions reuses its census, but the number of clients stays exact.
+func TestTotalsCountEachOfManyClients(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "io-threads 1")
+	for want := 1; want <= maxFreshCensus+10; want++ {
+		ts.dial().Must("GET key", "$-1\r\n")
+		if got := ts.host.Totals().Clients.Sessions; got != want {
+			t.Fatalf("%d clients are counted, want %d", got, want)
+		}
+	}
+}

@@ -1,6 +1,8 @@
 package session
 
 import (
+	"time"
+
 	"github.com/larder-db/larder/server/internal/observe/stats"
 	"github.com/larder-db/larder/server/internal/pubsub"
 )
@@ -18,10 +20,10 @@ func (l *Loop) sampleRates() {
 
 // Totals returns the statistics summed over all loops, which the caller must not modify. It must not be called on a loop.
 func (h *Host) Totals() stats.Totals {
-	t := stats.Totals{Stats: make([]stats.CommandStat, len(h.Table.Names))}
+	var t stats.Totals
 	c := &t.Clients
 	c.Channels, c.Patterns, c.ShardChannels = h.Messages.Count(pubsub.Channel), h.Messages.Count(pubsub.Pattern), h.Messages.Count(pubsub.ShardChannel)
-	for i, l := range Ask(h, (*Loop).Totals) {
+	for i, l := range Ask(h, (*Loop).totals) {
 		t.Add(&l)
 		if i > 0 {
 			t.OtherReads += l.Traffic.Reads
@@ -32,11 +34,39 @@ func (h *Host) Totals() stats.Totals {
 	return t
 }
 
-// Totals returns the loop's statistics. It must run on the loop.
-func (l *Loop) Totals() stats.Totals {
-	t := l.metrics.Totals()
-	t.Traffic, t.Responses = l.transport.Traffic(), l.timing.Sampled()
-	c := &t.Clients
+// totals returns the loop's statistics. It must run on the loop.
+func (l *Loop) totals() stats.Totals {
+	t, census := l.metrics.Totals(), l.recentCensus()
+	t.CommandSums, t.Traffic, t.Responses = l.host.Table.sum(l.metrics.Commands), l.transport.Traffic(), l.timing.Sampled()
+	t.Clients = census.ClientTotals
+	t.Clients.Sessions = max(t.Clients.Sessions+len(l.sessions)-census.sessions, 0)
+	t.Traffic.LargestIn, t.Traffic.LargestOut = max(t.Traffic.LargestIn, census.largestIn), max(t.Traffic.LargestOut, census.largestOut)
+	return t
+}
+
+// clientCensus is the result of a walk over a loop's sessions.
+type clientCensus struct {
+	stats.ClientTotals
+	largestIn, largestOut int
+	sessions              int
+	takenAt               time.Time
+}
+
+// A loop with more than maxFreshCensus sessions reuses its census for maxCensusAge, so that INFO does not cost more with each idle client.
+const (
+	maxFreshCensus = 256
+	maxCensusAge   = 100 * time.Millisecond
+)
+
+func (l *Loop) recentCensus() *clientCensus {
+	if l.census == nil || min(l.census.sessions, len(l.sessions)) <= maxFreshCensus || time.Since(l.census.takenAt) > maxCensusAge {
+		l.census = l.takeCensus()
+	}
+	return l.census
+}
+
+func (l *Loop) takeCensus() *clientCensus {
+	c := &clientCensus{sessions: len(l.sessions), takenAt: time.Now()}
 	for client := range l.Clients() {
 		if client.s.origin == nil {
 			c.Sessions++
@@ -63,10 +93,32 @@ func (l *Loop) Totals() stats.Totals {
 		}
 		m := s.memory()
 		c.Memory += m.Total()
-		t.Traffic.LargestIn = max(t.Traffic.LargestIn, m.Unparsed+m.Waiting)
-		t.Traffic.LargestOut = max(t.Traffic.LargestOut, m.Replies)
+		c.largestIn, c.largestOut = max(c.largestIn, m.Unparsed+m.Waiting), max(c.largestOut, m.Replies)
 	}
-	return t
+	return c
+}
+
+// TimedCommands returns those of the commands with the given IDs that the loop has timed. It must run on the loop.
+func (l *Loop) TimedCommands(ids []int) map[int]*stats.CommandStat {
+	found := map[int]*stats.CommandStat{}
+	for _, id := range ids {
+		if c := &l.metrics.Commands[id]; c.Timed() > 0 {
+			found[id] = new(*c)
+		}
+	}
+	return found
+}
+
+// commandStats returns the statistics of each command, summed over all loops and indexed by Entry.ID. It must not be called on a loop.
+func (h *Host) commandStats() []stats.CommandStat {
+	sums := make([]stats.CommandStat, len(h.Table.Names))
+	Ask(h, func(l *Loop) struct{} { // one loop at a time
+		for id := range sums {
+			sums[id].Add(&l.metrics.Commands[id])
+		}
+		return struct{}{}
+	})
+	return sums
 }
 
 // ResetStats clears the loop's statistics. It must run on the loop.

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -262,7 +263,7 @@ func parseClientType(arg []byte, w *resp.Writer) (name string, ok bool) {
 func clientList(c session.Client, args [][]byte, w *resp.Writer) {
 	var kind string // empty matches all types
 	var ids []int64 // nil matches all clients
-	named := map[int64]struct{}{}
+	named := map[int64]bool{}
 	switch {
 	case len(args) == 4 && resp.IsWord(args[2], "TYPE"):
 		var ok bool
@@ -277,42 +278,56 @@ func clientList(c session.Client, args [][]byte, w *resp.Writer) {
 				return
 			}
 			ids = append(ids, id)
-			named[id] = struct{}{}
+			named[id] = true
 		}
 	case len(args) != 2:
 		w.Error(reply.Syntax)
 		return
 	}
 	wanted := func(c session.Client) bool {
-		_, isNamed := named[int64(c.ID())]
-		return (kind == "" || kind == c.Type()) && (ids == nil || isNamed)
+		return (kind == "" || kind == c.Type()) && (ids == nil || named[int64(c.ID())])
 	}
-	session.Gather(c, func(l *session.Loop) map[int64][]byte { return describeClients(l, wanted) }, func(parts []map[int64][]byte, w *resp.Writer) {
-		lines := map[int64][]byte{}
-		var order []int64
-		for _, part := range parts {
-			for id, line := range part {
-				lines[id] = line
-				order = append(order, id)
-			}
+	session.Gather(c, func(l *session.Loop) []clientLine { return describeClients(l, wanted) }, func(parts [][]clientLine, w *resp.Writer) {
+		lines := slices.Concat(parts...)
+		slices.SortFunc(lines, func(a, b clientLine) int { return cmp.Compare(a.id, b.id) })
+		if ids != nil {
+			lines = linesOf(ids, lines)
 		}
-		if slices.Sort(order); ids != nil {
-			order = ids
+		size := 0
+		for _, line := range lines {
+			size += len(line.text)
 		}
 		var text strings.Builder
-		for _, id := range order {
-			text.Write(lines[id])
+		text.Grow(size)
+		for _, line := range lines {
+			text.Write(line.text)
 		}
 		w.Verbatim("txt", text.String())
 	})
 }
 
-// describeClients returns the CLIENT LIST lines of the loop's clients for which wanted is true, by client ID.
-func describeClients(l *session.Loop, wanted func(c session.Client) bool) map[int64][]byte {
-	lines := map[int64][]byte{}
+// clientLine is a client's line in CLIENT LIST.
+type clientLine struct {
+	id   int64
+	text []byte
+}
+
+// describeClients returns the lines of the loop's clients for which wanted is true.
+func describeClients(l *session.Loop, wanted func(c session.Client) bool) (lines []clientLine) {
+	const usualLength = 352
 	for c := range l.Clients() {
 		if wanted(c) {
-			lines[int64(c.ID())] = c.Describe(nil)
+			lines = append(lines, clientLine{int64(c.ID()), c.Describe(make([]byte, 0, usualLength))})
+		}
+	}
+	return lines
+}
+
+// linesOf returns the lines of the given clients in that order, from lines that are sorted by ID.
+func linesOf(ids []int64, sorted []clientLine) (lines []clientLine) {
+	for _, id := range ids {
+		if i, found := slices.BinarySearchFunc(sorted, id, func(l clientLine, id int64) int { return cmp.Compare(l.id, id) }); found {
+			lines = append(lines, sorted[i])
 		}
 	}
 	return lines

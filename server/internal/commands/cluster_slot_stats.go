@@ -66,7 +66,7 @@ func clusterSlotStats(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	}
 	c.Slowly(args, func(_ [][]byte, w *resp.Writer) {
-		q.write(w, collectSlotStats(h, enabled&slotstats.Memory != 0))
+		q.write(w, collectSlotStats(h, q.first, q.last, enabled&slotstats.Memory != 0))
 	})
 }
 
@@ -114,9 +114,8 @@ func (q *slotStatsQuery) parseOrder(metric []byte, options [][]byte) string {
 	return ""
 }
 
-// write selects and sorts the slots, and writes the reply.
+// write sorts and limits the slots, and writes the reply.
 func (q *slotStatsQuery) write(w *resp.Writer, stats []slotStat) {
-	stats = slices.DeleteFunc(stats, func(s slotStat) bool { return s.slot < q.first || s.slot > q.last })
 	slices.SortFunc(stats, func(a, b slotStat) int {
 		var order int
 		if q.orderBy != nil {
@@ -140,8 +139,8 @@ func (q *slotStatsQuery) write(w *resp.Writer, stats []slotStat) {
 	}
 }
 
-// collectSlotStats returns the slots of this node's master, which may be the node itself, as far as it has replicas of them.
-func collectSlotStats(h *session.Host, withSizes bool) (stats []slotStat) {
+// collectSlotStats returns the slots from first to last of this node's master, which may be the node itself, as far as it has replicas of them.
+func collectSlotStats(h *session.Host, first, last uint16, withSizes bool) (stats []slotStat) {
 	m, counters := h.Topology.Map(), h.Node.SlotCounters()
 	own, _ := m.Own()
 	if own == nil {
@@ -152,13 +151,17 @@ func collectSlotStats(h *session.Host, withSizes bool) (stats []slotStat) {
 		if i < 0 {
 			return
 		}
-		keys, sizes := sh.Engine.Keys().SlotKeys(0), make([]int64, slotstats.Slots)
+		keys, sizes := sh.Engine.Keys().SlotKeys(0, int(first), int(last)), []int64(nil)
 		if withSizes {
 			sizes = sh.SlotWeights(keyspace.AllDatabases())
 		}
 		for _, r := range m.Shards[i].Slots {
-			for slot := r.From; slot <= r.To; slot++ {
-				stats = append(stats, slotStat{slot, keys[slot], sizes[slot], counters.Get(slot)})
+			for slot := max(r.From, first); slot <= min(r.To, last); slot++ {
+				size := int64(0)
+				if withSizes {
+					size = sizes[slot]
+				}
+				stats = append(stats, slotStat{slot, keys[slot-first], size, counters.Get(slot)})
 			}
 		}
 	})

@@ -63,11 +63,12 @@ func commandCount(c session.Client, _ [][]byte, w *resp.Writer) {
 // commandAll implements COMMAND without a subcommand.
 func commandAll(c session.Client, _ [][]byte, w *resp.Writer) {
 	t := c.Host().Table
-	all := t.All()
-	w.Array(len(all))
-	for _, e := range all {
-		writeCommandInfo(t, w, e)
-	}
+	w.Raw(t.EncodedCommands(w.RESP3, func(w *resp.Writer) {
+		w.Array(len(t.All()))
+		for _, e := range t.All() {
+			writeCommandInfo(t, w, e)
+		}
+	}))
 }
 
 func commandInfo(c session.Client, args [][]byte, w *resp.Writer) {

@@ -124,7 +124,7 @@ func infoDatabaseStats(f *infoSnapshot, b *infoText) {
 	configs, flag := n.Databases(), map[bool]int{true: 1}
 	for db, u := range n.DatabaseUsage() {
 		c, configured := metadata.FindDatabase(configs, db)
-		lookups, evicted, expired := f.loops.Lookups[db], n.EvictedIn[db].Load(), n.ExpiredIn[db].Load()
+		lookups, evicted, expired := f.loops().Lookups[db], n.EvictedIn[db].Load(), n.ExpiredIn[db].Load()
 		if !configured && u.Keys+u.Bytes+evicted+expired == 0 && lookups == (stats.Lookups{}) {
 			continue
 		}

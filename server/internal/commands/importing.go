@@ -78,7 +78,7 @@ func (o *importSource) writeInfo(f *infoSnapshot, b *infoText) {
 	sh := o.shard
 	silent := max(sh.Group.Now()-sh.Engine.Keys().Imported(), 0) / 1000
 	link := "down"
-	if f.loops.Clients.Importers > 0 {
+	if f.loops().Clients.Importers > 0 {
 		link = "up"
 	}
 	b.text("master_link_status", link)

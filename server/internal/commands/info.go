@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/larder-db/larder/cluster/metadata"
@@ -75,18 +77,67 @@ var infoSections = []infoSection{
 	{name: "Keyspace", write: infoKeyspace},
 }
 
-// infoSnapshot holds the data for one INFO reply, collected at about the same time.
+// infoSnapshot holds the data for one INFO reply. It collects only what the requested sections use.
 type infoSnapshot struct {
 	host    *session.Host
 	process *Process
 	config  *config.Values
 	now     time.Time
-	memory  node.MemoryFigures
-	shards  []node.ShardFigures
-	raft    raftfsm.Stats // summed over all shards
-	loops   stats.Totals
 	peers   peer.Traffic
 	viewer  infoViewer
+
+	// The figures that the methods of the same names have collected.
+	collected struct {
+		memory   *node.MemoryFigures
+		shards   []node.ShardFigures
+		raft     *raftfsm.Stats
+		loops    *stats.Totals
+		commands []stats.CommandStat
+	}
+}
+
+func (f *infoSnapshot) memory() *node.MemoryFigures {
+	if f.collected.memory == nil {
+		f.collected.memory = new(f.host.Node.Memory())
+	}
+	return f.collected.memory
+}
+
+// keys returns memory().Keys without collecting the rest.
+func (f *infoSnapshot) keys() *keyspace.Stats {
+	if f.collected.memory == nil {
+		return new(f.host.Node.KeyStats())
+	}
+	return &f.collected.memory.Keys
+}
+
+func (f *infoSnapshot) shards() []node.ShardFigures {
+	if f.collected.shards == nil {
+		f.collected.shards = f.host.Node.ShardFigures()
+	}
+	return f.collected.shards
+}
+
+// raft returns the sums over all shards.
+func (f *infoSnapshot) raft() *raftfsm.Stats {
+	if f.collected.raft == nil {
+		f.collected.raft = new(node.SumStats(f.shards()))
+	}
+	return f.collected.raft
+}
+
+func (f *infoSnapshot) loops() *stats.Totals {
+	if f.collected.loops == nil {
+		f.collected.loops = new(f.host.ObservedTotals())
+	}
+	return f.collected.loops
+}
+
+func (f *infoSnapshot) commands() []stats.CommandStat {
+	if f.collected.commands == nil {
+		f.collected.commands = f.host.ObservedCommands()
+	}
+	return f.collected.commands
 }
 
 func (p *Process) info(c session.Client, args [][]byte, _ *resp.Writer) {
@@ -121,16 +172,16 @@ func (p *Process) renderInfo(h *session.Host, wanted []string, viewer infoViewer
 	if len(list) == 0 {
 		return ""
 	}
-	f := &infoSnapshot{host: h, process: p, config: h.Config.Load(), now: time.Now(), memory: h.Node.Memory(), shards: h.Node.ShardFigures(), loops: h.ObservedTotals()}
-	f.raft = node.SumStats(f.shards)
-	f.peers, f.viewer = h.Node.Member.Traffic(), viewer
-	var b infoText
+	f := &infoSnapshot{host: h, process: p, config: h.Config.Load(), now: time.Now(), peers: h.Node.Member.Traffic(), viewer: viewer}
+	b := infoTexts.Get().(*infoText)
+	defer infoTexts.Put(b)
+	b.Reset()
 	for i, s := range list {
 		if i > 0 {
 			b.WriteString("\r\n")
 		}
 		b.WriteString("# " + s.name + "\r\n")
-		s.write(f, &b)
+		s.write(f, b)
 	}
 	return b.String()
 }
@@ -140,7 +191,7 @@ func selectSections(sections []infoSection, wanted []string) []infoSection {
 	if len(wanted) == 0 {
 		wanted = []string{"default"}
 	}
-	var list []infoSection
+	list := make([]infoSection, 0, len(sections))
 	for _, s := range sections {
 		if slices.ContainsFunc(wanted, s.matches) {
 			list = append(list, s)
@@ -156,21 +207,32 @@ func (s infoSection) matches(word string) bool {
 		return !s.extra && !s.bulky
 	case "all", "everything":
 		return !s.bulky
-	case strings.ToLower(s.name):
-		return true
 	}
-	return s.alias != "" && strings.EqualFold(word, s.alias)
+	return strings.EqualFold(word, s.name) || s.alias != "" && strings.EqualFold(word, s.alias)
 }
 
 // infoText builds the text of INFO. Its methods append "name:value" lines.
-type infoText struct{ strings.Builder }
+type infoText struct{ bytes.Buffer }
 
-// lineBreakReplacer removes line breaks from values, such as errors from other programs. Otherwise the rest of the
-// value would be parsed as another field.
-var lineBreakReplacer = strings.NewReplacer("\r", " ", "\n", " ")
+var infoTexts = sync.Pool{New: func() any { return new(infoText) }}
 
+// begin returns the start of a field, to which the caller appends the value for end.
+func (b *infoText) begin(name string) []byte {
+	return append(append(b.AvailableBuffer(), name...), ':')
+}
+
+func (b *infoText) end(field []byte) { b.Write(append(field, '\r', '\n')) }
+
+// text replaces line breaks in a value, such as an error from another program. Otherwise the rest of the value would be parsed as
+// another field.
 func (b *infoText) text(name, value string) {
-	b.WriteString(name + ":" + lineBreakReplacer.Replace(value) + "\r\n")
+	field := append(b.begin(name), value...)
+	for i := len(name); i < len(field); i++ {
+		if field[i] == '\r' || field[i] == '\n' {
+			field[i] = ' '
+		}
+	}
+	b.end(field)
 }
 
 // sanitizeFieldName replaces the characters that would end a field name, as Redis does for text that clients control.
@@ -178,9 +240,11 @@ func sanitizeFieldName(text string) string { return unsafeInNames.Replace(text) 
 
 var unsafeInNames = strings.NewReplacer("#", "_", ":", "_", "\r", "_", "\n", "_")
 
-func (b *infoText) int(name string, n int64) { fmt.Fprintf(b, "%s:%d\r\n", name, n) }
+func (b *infoText) int(name string, n int64) { b.end(strconv.AppendInt(b.begin(name), n, 10)) }
 
-func (b *infoText) float(name string, f float64) { fmt.Fprintf(b, "%s:%.2f\r\n", name, f) }
+func (b *infoText) float(name string, f float64) {
+	b.end(strconv.AppendFloat(b.begin(name), f, 'f', 2, 64))
+}
 
 func (b *infoText) rounded(name string, f float64) { b.int(name, int64(f+0.5)) }
 
@@ -212,10 +276,6 @@ func seconds(d time.Duration) int64 { return int64(d / time.Second) }
 
 func infoServer(f *infoSnapshot, b *infoText) {
 	up := f.now.Sub(f.host.Started)
-	path, err := os.Executable()
-	if err != nil {
-		path = os.Args[0]
-	}
 	b.text("redis_version", f.config.RedisVersion)
 	commit, changed := node.Commit()
 	b.text("redis_git_sha1", cmp.Or(commit, "00000000"))
@@ -225,7 +285,7 @@ func infoServer(f *infoSnapshot, b *infoText) {
 	b.text("larder_version", node.Version)
 	b.text("larder_cluster", f.host.Node.Member.ClusterID())
 	b.text("go_version", runtime.Version())
-	b.text("os", systemName())
+	b.text("os", operatingSystem())
 	b.int("arch_bits", 64)
 	b.text("monotonic_clock", "POSIX clock_gettime")
 	b.text("multiplexing_api", multiplexingAPI())
@@ -241,7 +301,7 @@ func infoServer(f *infoSnapshot, b *infoText) {
 	b.int("hz", int64(f.config.HZ))
 	b.int("configured_hz", int64(f.config.HZ))
 	b.int("lru_clock", f.now.Unix()&(1<<24-1))
-	b.text("executable", path)
+	b.text("executable", executablePath.Get())
 	b.text("config_file", f.host.Config.File())
 	b.flag("io_threads_active", len(f.host.Net.Loops()) > 1)
 	b.text("availability_zone", availabilityZone(f.config))
@@ -315,12 +375,12 @@ func multiplexingAPI() string {
 }
 
 func infoClients(f *infoSnapshot, b *infoText) {
-	c := &f.loops.Clients
+	c := &f.loops().Clients
 	b.int("connected_clients", int64(c.Sessions))
 	b.int("cluster_connections", int64(f.peers.Connections))
 	b.int("maxclients", f.config.MaxClients)
-	b.int("client_recent_max_input_buffer", int64(f.loops.Traffic.LargestIn))
-	b.int("client_recent_max_output_buffer", int64(f.loops.Traffic.LargestOut))
+	b.int("client_recent_max_input_buffer", int64(f.loops().Traffic.LargestIn))
+	b.int("client_recent_max_output_buffer", int64(f.loops().Traffic.LargestOut))
 	b.int("blocked_clients", int64(c.Blocked))
 	tracking, _, _, _ := f.host.Tracking.Figures()
 	b.int("tracking_clients", tracking)
@@ -347,7 +407,7 @@ func infoClients(f *infoSnapshot, b *infoText) {
 }
 
 func infoMemory(f *infoSnapshot, b *infoText) {
-	m := &f.memory
+	m := f.memory()
 	fromSystem := m.Front + m.Cache + m.Runtime
 	// Only the fronts fragment. The rest of the RSS is the program and the Go heap, which do not grow with the data.
 	fragmented := min(max(m.Front-m.Dataset, 0), m.RSS-1)
@@ -363,7 +423,7 @@ func infoMemory(f *infoSnapshot, b *infoText) {
 	b.int("allocator_active", fromSystem)
 	b.int("allocator_resident", m.RSS)
 	b.int("allocator_muzzy", 0)
-	if total, err := config.MachineMemory(os.DirFS("/")); err == nil {
+	if total := machineMemory.Get(); total > 0 {
 		b.size("total_system_memory", total)
 	}
 	infoScripts(f, b)
@@ -381,7 +441,7 @@ func infoMemory(f *infoSnapshot, b *infoText) {
 	b.int("mem_replication_backlog", 0) // followers get their entries from the log
 	b.int("mem_total_replication_buffers", 0)
 	b.int("mem_clients_slaves", 0)
-	b.int("mem_clients_normal", int64(f.loops.Clients.Memory)+f.host.Net.LinkMemory())
+	b.int("mem_clients_normal", int64(f.loops().Clients.Memory)+f.host.Net.LinkMemory())
 	b.int("mem_cluster_links", 0)
 	b.int("mem_aof_buffer", 0) // entries are written without a separate buffer
 	b.text("mem_allocator", "larder-front")
@@ -451,15 +511,15 @@ func infoPersistence(f *infoSnapshot, b *infoText) {
 	logs := n.AOF.Stats()
 	b.int("loading", 0)
 	b.int("async_loading", 0)
-	infoCheckpointProgress(f.memory.Saving, current, b)
-	b.int("rdb_changes_since_last_save", f.memory.Changes)
+	infoCheckpointProgress(f.memory().Saving, current, b)
+	b.int("rdb_changes_since_last_save", f.memory().Changes)
 	b.flag("rdb_bgsave_in_progress", c.Running)
 	b.int("rdb_last_save_time", c.Last.Unix())
 	b.status("rdb_last_bgsave_status", !c.Failed)
 	b.int("rdb_last_bgsave_time_sec", lastTook)
 	b.int("rdb_current_bgsave_time_sec", current)
 	b.int("rdb_saves", c.Count)
-	b.int("rdb_last_cow_size", f.memory.Saving.Most)
+	b.int("rdb_last_cow_size", f.memory().Saving.Most)
 	b.int("rdb_last_load_keys_expired", 0) // no RDB file is loaded at startup
 	b.int("rdb_last_load_keys_loaded", 0)
 	b.int("aof_enabled", 1)
@@ -471,16 +531,16 @@ func infoPersistence(f *infoSnapshot, b *infoText) {
 	b.int("aof_rewrites", c.Count)
 	b.int("aof_rewrites_consecutive_failures", c.Failures)
 	b.status("aof_last_write_status", logs.PrepareErr == nil)
-	b.int("aof_last_cow_size", f.memory.Saving.Most)
+	b.int("aof_last_cow_size", f.memory().Saving.Most)
 	b.int("module_fork_in_progress", 0)
 	b.int("module_fork_last_cow_size", 0)
-	b.int("aof_current_size", f.raft.LogBytes)
+	b.int("aof_current_size", f.raft().LogBytes)
 	b.int("aof_base_size", 0)
 	b.int("aof_pending_rewrite", 0)
 	b.int("aof_buffer_length", logs.Unsynced)
 	b.int("aof_pending_bio_fsync", 0)
 	b.int("aof_delayed_fsync", 0)
-	b.int("larder_checkpoint_index", int64(f.raft.Durable))
+	b.int("larder_checkpoint_index", int64(f.raft().Durable))
 	b.int("larder_checkpoint_last_msec", c.Took.Milliseconds())
 	b.flag("larder_writes_held", held)
 	b.text("larder_writes_refused_cause", cmp.Or(n.RefusalCause(), "none"))
@@ -544,13 +604,9 @@ func infoCheckpointProgress(s keyspace.Saving, elapsed int64, b *infoText) {
 
 func infoCPU(_ *infoSnapshot, b *infoText) {
 	for _, u := range CPUUse() {
-		fmt.Fprintf(b, "%s:%.6f\r\n", u.Name, u.Seconds)
+		b.end(strconv.AppendFloat(b.begin(u.Name), u.Seconds, 'f', 6, 64))
 	}
-	system, user, ok := mainThreadCPUTime()
-	if !ok {
-		return
-	}
-	fmt.Fprintf(b, "used_cpu_sys_main_thread:%.6f\r\nused_cpu_user_main_thread:%.6f\r\n", system, user)
+	b.WriteString(mainThreadFields.Get())
 }
 
 // cpuTime is an amount of CPU time with its INFO field name.
@@ -569,14 +625,14 @@ func infoWarmup(f *infoSnapshot, b *infoText) {
 
 func infoLarder(f *infoSnapshot, b *infoText) {
 	logs := f.host.Node.AOF.Stats()
-	store, restart := node.SumStores(f.shards)
-	b.text("raft_state", strings.ToLower(f.raft.State))
-	b.int("raft_term", int64(f.raft.Term))
-	b.int("raft_last_index", int64(f.raft.LastIndex))
-	b.int("raft_committed_index", int64(f.raft.Committed))
-	b.int("raft_applied_index", int64(f.raft.Applied))
-	b.int("raft_checkpoint_index", int64(f.raft.Durable))
-	b.int("raft_batches_in_flight", int64(f.raft.InFlight))
+	store, restart := node.SumStores(f.shards())
+	b.text("raft_state", strings.ToLower(f.raft().State))
+	b.int("raft_term", int64(f.raft().Term))
+	b.int("raft_last_index", int64(f.raft().LastIndex))
+	b.int("raft_committed_index", int64(f.raft().Committed))
+	b.int("raft_applied_index", int64(f.raft().Applied))
+	b.int("raft_checkpoint_index", int64(f.raft().Durable))
+	b.int("raft_batches_in_flight", int64(f.raft().InFlight))
 	b.int("tls_certificate_expires", max(f.host.Node.Certificates.Expires().Unix(), 0))
 	tlsError := ""
 	if err := f.host.Node.Certificates.Problem(); err != nil {
@@ -603,10 +659,10 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 	b.int("store_compactions", store.Compactions)
 	b.flag("store_compacting", store.Compacting)
 	infoDiskTier(f, b, &store)
-	b.int("cache_fetched_fresh", int64(f.loops.Fetched.Fresh))
-	b.int("cache_fetched_stale", int64(f.loops.Fetched.Stale))
-	b.int("cache_fetched_absent", int64(f.loops.Fetched.Absent))
-	b.int("cache_fetched_missing", int64(f.loops.Fetched.Missing))
+	b.int("cache_fetched_fresh", int64(f.loops().Fetched.Fresh))
+	b.int("cache_fetched_stale", int64(f.loops().Fetched.Stale))
+	b.int("cache_fetched_absent", int64(f.loops().Fetched.Absent))
+	b.int("cache_fetched_missing", int64(f.loops().Fetched.Missing))
 	var building, given, waited, refused int64
 	for _, sh := range f.host.Node.Local() {
 		l := sh.Leases
@@ -616,12 +672,12 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 	b.int("cache_leases_given", given)
 	b.int("cache_fetches_waited", waited)
 	b.int("cache_fills_refused", refused)
-	b.int("front_entries", f.memory.Keys.Entries)
-	b.int("front_segments", f.memory.Keys.Segments)
-	b.int("front_dirty_keys", f.memory.Keys.DirtyKeys)
-	b.int("front_dropped_bytes", f.memory.Keys.Evicted)
-	b.flag("front_has_cold_keys", f.memory.Keys.Cold)
-	b.int("front_misses", f.memory.Keys.Misses)
+	b.int("front_entries", f.memory().Keys.Entries)
+	b.int("front_segments", f.memory().Keys.Segments)
+	b.int("front_dirty_keys", f.memory().Keys.DirtyKeys)
+	b.int("front_dropped_bytes", f.memory().Keys.Evicted)
+	b.flag("front_has_cold_keys", f.memory().Keys.Cold)
+	b.int("front_misses", f.memory().Keys.Misses)
 	infoWarmup(f, b)
 	b.int("restart_commands_msec", restart.Commands.Milliseconds())
 	b.int("restart_msec", restart.FirstReply.Milliseconds())
@@ -636,9 +692,9 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 	b.flag("upgrade_pending", level > 0 && level < engine.FeatureLevel)
 	b.text("unreachable_keys", f.host.Node.HiddenDatabases())
 	infoPlacement(f, b)
-	b.int("shards", int64(len(f.shards)))
-	for i := range f.shards {
-		writeShardInfo(&f.shards[i], f.host.Node.Member.ReplicaFigures(&f.shards[i]), b)
+	b.int("shards", int64(len(f.shards())))
+	for i := range f.shards() {
+		writeShardInfo(&f.shards()[i], f.host.Node.Member.ReplicaFigures(&f.shards()[i]), b)
 	}
 }
 

@@ -15,16 +15,16 @@ import (
 // stores is the sum over all shards.
 func infoDiskTier(f *infoSnapshot, b *infoText, stores *store.Metrics) {
 	var cold keyspace.ColdReadStats
-	for i := range f.shards {
-		cold.Add(&f.shards[i].ColdReads)
+	for i := range f.shards() {
+		cold.Add(&f.shards()[i].ColdReads)
 	}
-	accesses := int64(f.loops.Hits + f.loops.Misses + f.host.Table.WriteCalls(f.loops.Stats))
+	accesses := int64(f.loops().Hits + f.loops().Misses + f.loops().WriteCalls)
 	b.int("key_accesses", accesses)
 	b.int("cold_key_reads", cold.Keys)
-	readCalls := f.host.Table.ReadCalls(f.loops.Stats)
+	readCalls := f.loops().ReadCalls
 	b.int("read_commands", int64(readCalls))
-	b.int("cold_read_commands", int64(f.loops.ColdReads))
-	b.text("memory_hit_ratio", fmt.Sprintf("%.4f", max(1-float64(f.loops.ColdReads)/float64(max(readCalls, 1)), 0)))
+	b.int("cold_read_commands", int64(f.loops().ColdReads))
+	b.text("memory_hit_ratio", fmt.Sprintf("%.4f", max(1-float64(f.loops().ColdReads)/float64(max(readCalls, 1)), 0)))
 	b.int("cold_reads", cold.Reads)
 	b.int("cold_reads_blocking", cold.Blocking)
 	b.text("cold_reads_blocking_by_command", blockingReads(f.host.Node))

@@ -41,5 +41,5 @@ func (f *infoSnapshot) keyCounts() coordinator.KeyCounts {
 	case f.viewer.user != nil && f.host.Node.Routing.Load().Sharded(): // metrics describe only this node
 		return f.process.coordinator.CountKeys()
 	}
-	return coordinator.CountsOf(&f.memory.Keys)
+	return coordinator.CountsOf(f.keys())
 }

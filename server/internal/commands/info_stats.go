@@ -16,10 +16,10 @@ import (
 )
 
 func infoStats(f *infoSnapshot, b *infoText) {
-	srv, net, recent := f.host, &f.loops.Traffic, &f.loops.PerSecond
+	srv, net, recent := f.host, &f.loops().Traffic, &f.loops().PerSecond
 	failures, _ := srv.Errors.Counts()
 	b.int("total_connections_received", f.process.Accepted.Load())
-	b.int("total_commands_processed", int64(f.loops.Calls))
+	b.int("total_commands_processed", int64(f.loops().Calls))
 	b.rounded("instantaneous_ops_per_sec", recent[stats.RatedCalls])
 	b.int("total_net_input_bytes", int64(net.In)+f.peers.In) // includes replication traffic, as in Redis
 	b.int("total_net_output_bytes", int64(net.Out)+f.peers.Out)
@@ -35,15 +35,15 @@ func infoStats(f *infoSnapshot, b *infoText) {
 	b.int("sync_partial_ok", 0)
 	b.int("sync_partial_err", 0)
 	infoExpiryAndEviction(f, b)
-	b.int("keyspace_hits", int64(f.loops.Hits))
-	b.int("keyspace_misses", int64(f.loops.Misses))
-	b.int("larder_lease_reads", int64(f.loops.LeaseReads))
-	b.int("larder_reads_lease", int64(f.loops.Reads.Leased))
-	b.int("larder_reads_index", int64(f.loops.Reads.Indexed))
-	b.int("larder_reads_forwarded", int64(f.loops.Reads.Forwarded))
-	b.int("pubsub_channels", int64(f.loops.Clients.Channels))
-	b.int("pubsub_patterns", int64(f.loops.Clients.Patterns))
-	b.int("pubsubshard_channels", int64(f.loops.Clients.ShardChannels))
+	b.int("keyspace_hits", int64(f.loops().Hits))
+	b.int("keyspace_misses", int64(f.loops().Misses))
+	b.int("larder_lease_reads", int64(f.loops().LeaseReads))
+	b.int("larder_reads_lease", int64(f.loops().Reads.Leased))
+	b.int("larder_reads_index", int64(f.loops().Reads.Indexed))
+	b.int("larder_reads_forwarded", int64(f.loops().Reads.Forwarded))
+	b.int("pubsub_channels", int64(f.loops().Clients.Channels))
+	b.int("pubsub_patterns", int64(f.loops().Clients.Patterns))
+	b.int("pubsubshard_channels", int64(f.loops().Clients.ShardChannels))
 	b.int("latest_fork_usec", 0) // Larder never forks
 	b.int("total_forks", 0)
 	b.int("migrate_cached_sockets", 0)
@@ -61,16 +61,16 @@ func infoStats(f *infoSnapshot, b *infoText) {
 	b.int("unexpected_error_replies", 0)
 	b.int("total_error_replies", int64(failures))
 	recovered, resent, unknown := srv.SettledCalls()
-	b.int("larder_forwarded_calls", int64(f.loops.Forwarded))
+	b.int("larder_forwarded_calls", int64(f.loops().Forwarded))
 	b.int("larder_recovered_calls", recovered)
 	b.int("larder_resent_calls", resent)
 	b.int("larder_unknown_outcomes", unknown)
 	b.int("larder_kept_reply_bytes", srv.Node.Ledgers().KeptBytes())
-	b.int("dump_payload_sanitizations", int64(f.commandCalls("restore"))) // every payload is sanitized
+	b.int("dump_payload_sanitizations", int64(f.loops().Restores)) // every payload is sanitized
 	b.int("total_reads_processed", int64(net.Reads))
 	b.int("total_writes_processed", int64(net.Writes))
-	b.int("io_threaded_reads_processed", int64(f.loops.OtherReads)) // by all loops except the first
-	b.int("io_threaded_writes_processed", int64(f.loops.OtherWrites))
+	b.int("io_threaded_reads_processed", int64(f.loops().OtherReads)) // by all loops except the first
+	b.int("io_threaded_writes_processed", int64(f.loops().OtherWrites))
 	b.int("client_query_buffer_limit_disconnections", srv.QueryLimitDisconnects.Load())
 	b.int("client_output_buffer_limit_disconnections", srv.OutputLimitDisconnects.Load())
 	b.int("reply_buffer_shrinks", 0) // reply buffers have a fixed size
@@ -96,7 +96,7 @@ func infoHandshakes(f *infoSnapshot, b *infoText) {
 
 // infoExpiryAndEviction writes the counters for expired and evicted keys, and for evicted clients, replies and scripts.
 func infoExpiryAndEviction(f *infoSnapshot, b *infoText) {
-	n, keys := f.host.Node, &f.memory.Keys
+	n, keys := f.host.Node, &f.memory().Keys
 	total, current := n.ExceededTime()
 	fields := int64(0)
 	f.eachCountedShard(func(sh *node.Shard) { fields += sh.Engine.Keys().ExpiredFieldCount(false) })
@@ -140,31 +140,29 @@ func infoWriteDelays(n *node.Node, b *infoText) {
 // infoLoops writes the event loop statistics, summed over all loops. Writes are applied outside the loops, so the
 // command time may exceed the loops' busy time.
 func infoLoops(f *infoSnapshot, b *infoText) {
-	commands := time.Duration(0)
-	for i := range f.loops.Stats {
-		commands += f.loops.Stats[i].Spent
-	}
-	turns, busy := f.loops.PerSecond[stats.RatedTurns], f.loops.PerSecond[stats.RatedBusy]
-	b.int("eventloop_cycles", int64(f.loops.Traffic.Turns))
-	b.int("eventloop_duration_sum", f.loops.Traffic.Busy.Microseconds())
-	b.int("eventloop_duration_cmd_sum", commands.Microseconds())
+	turns, busy := f.loops().PerSecond[stats.RatedTurns], f.loops().PerSecond[stats.RatedBusy]
+	b.int("eventloop_cycles", int64(f.loops().Traffic.Turns))
+	b.int("eventloop_duration_sum", f.loops().Traffic.Busy.Microseconds())
+	b.int("eventloop_duration_cmd_sum", f.loops().Spent.Microseconds())
 	b.rounded("instantaneous_eventloop_cycles_per_sec", turns)
 	b.rounded("instantaneous_eventloop_duration_usec", busy/1000/max(turns, 1))
 	locked := time.Duration(0)
-	for i := range f.shards {
-		locked += f.shards[i].ExclusiveTime
+	for i := range f.shards() {
+		locked += f.shards()[i].ExclusiveTime
 	}
 	b.int("larder_exclusive_lock_usec", locked.Microseconds())
 }
 
 // infoCommandStats writes the Commandstats section. See stats.CommandStat for how commands are timed.
 func infoCommandStats(f *infoSnapshot, b *infoText) {
-	for id, c := range f.loops.Stats {
-		if c == (stats.CommandStat{}) {
+	commands := f.commands()
+	for id := range commands {
+		c := &commands[id]
+		if *c == (stats.CommandStat{}) {
 			continue
 		}
 		fmt.Fprintf(b, "cmdstat_%s:calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d\r\n",
-			sanitizeFieldName(f.host.Table.Names[id]), c.Calls, c.Spent.Microseconds(), usecPerCall(&c), c.Rejected, c.Failed)
+			sanitizeFieldName(f.host.Table.Names[id]), c.Calls, c.Spent.Microseconds(), usecPerCall(c), c.Rejected, c.Failed)
 	}
 }
 
@@ -183,22 +181,14 @@ func infoErrorStats(f *infoSnapshot, b *infoText) {
 	}
 }
 
-// commandCalls returns the number of calls of the command with the given original name.
-func (f *infoSnapshot) commandCalls(name string) uint64 {
-	e := f.host.Table.FindOld([]byte(name))
-	if e == nil {
-		return 0
-	}
-	return f.loops.Stats[e.ID].Calls
-}
-
 // infoLatencyStats writes the configured latency percentiles of each command.
 func infoLatencyStats(f *infoSnapshot, b *infoText) {
 	if !f.config.LatencyTracking {
 		return
 	}
-	for id := range f.loops.Stats {
-		c := &f.loops.Stats[id]
+	commands := f.commands()
+	for id := range commands {
+		c := &commands[id]
 		if c.Timed() == 0 {
 			continue
 		}

@@ -198,18 +198,21 @@ func latencyHistogram(c session.Client, args [][]byte, _ *resp.Writer) {
 			wanted = append(wanted, e.ID)
 		}
 	}
-	session.Gather(c, (*session.Loop).Totals, func(parts []stats.Totals, w *resp.Writer) {
-		stats := make([]stats.CommandStat, len(t.Names))
-		for _, l := range parts {
-			for i := range l.Stats {
-				stats[i].Add(&l.Stats[i])
+	session.Gather(c, func(l *session.Loop) map[int]*stats.CommandStat { return l.TimedCommands(wanted) }, func(parts []map[int]*stats.CommandStat, w *resp.Writer) {
+		sums := map[int]*stats.CommandStat{}
+		for _, part := range parts {
+			for id, c := range part {
+				if sum := sums[id]; sum != nil {
+					c.Add(sum)
+				}
+				sums[id] = c
 			}
 		}
-		wanted = slices.DeleteFunc(wanted, func(id int) bool { return stats[id].Timed() == 0 })
+		wanted = slices.DeleteFunc(wanted, func(id int) bool { return sums[id] == nil })
 		w.Map(len(wanted))
 		for _, id := range wanted {
 			w.BulkString(t.Names[id])
-			writeHistogram(&stats[id], w)
+			writeHistogram(sums[id], w)
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -167,6 +168,12 @@ func unsubscribe(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 }
 
+// PUBSUB CHANNELS runs on a worker if there are more than maxLoopChannels, or if its pattern may be slow to match.
+const (
+	maxLoopChannels = 64
+	maxLoopPattern  = 32
+)
+
 // pubsubChannels returns the handler of PUBSUB CHANNELS or SHARDCHANNELS.
 func pubsubChannels(kind pubsub.Kind) func(session.Client, [][]byte, *resp.Writer) {
 	return func(c session.Client, args [][]byte, w *resp.Writer) {
@@ -175,7 +182,7 @@ func pubsubChannels(kind pubsub.Kind) func(session.Client, [][]byte, *resp.Write
 			return
 		}
 		h, u := c.Host(), c.User()
-		c.Slowly(args, func(args [][]byte, w *resp.Writer) { // there may be a million channels
+		answer := func(args [][]byte, w *resp.Writer) {
 			var pattern []byte
 			if len(args) == 3 {
 				pattern = args[2]
@@ -185,7 +192,12 @@ func pubsubChannels(kind pubsub.Kind) func(session.Client, [][]byte, *resp.Write
 			for _, name := range list {
 				w.BulkString(name)
 			}
-		})
+		}
+		if h.Messages.Count(kind) <= maxLoopChannels && (len(args) == 2 || bytes.Count(args[2], []byte("*")) <= 1 && len(args[2]) <= maxLoopPattern) {
+			answer(args, w)
+		} else {
+			c.Slowly(args, answer)
+		}
 	}
 }
 

@@ -88,8 +88,8 @@ func (p *Process) role(c session.Client, _ [][]byte, w *resp.Writer) {
 // secondsSinceLeaderContact returns how long ago the local replica of a shard last heard from a leader, or -1 if it
 // never has.
 func (f *infoSnapshot) secondsSinceLeaderContact(shard uint32) int64 {
-	for i := range f.shards {
-		if r := &f.shards[i].Raft; f.shards[i].ID == shard && !r.Heard.IsZero() {
+	for i := range f.shards() {
+		if r := &f.shards()[i].Raft; f.shards()[i].ID == shard && !r.Heard.IsZero() {
 			return max(seconds(f.now.Sub(r.Heard)), 0)
 		}
 	}

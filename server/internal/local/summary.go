@@ -25,6 +25,7 @@ func keyCount(s *keyspace.Stats) (total int64) {
 
 // StartSummary prepares Shard.Summary, and starts its first collection.
 func (sh *Shard) StartSummary() {
+	sh.Summary.Try = sh.trySummarize
 	sh.Summary.Init(sh.summarize, sh.IsBusy)
 	sh.Summary.Refresh()
 }
@@ -35,6 +36,15 @@ func (sh *Shard) summarize() Summary {
 	}
 	defer sh.Unuse()
 	return Summary{Stats: sh.Engine.Keys().Stats(), UnsavedChanges: sh.Engine.UnsavedChanges()}
+}
+
+func (sh *Shard) trySummarize() (s Summary, ok bool) {
+	if !sh.Use() {
+		return s, false
+	}
+	defer sh.Unuse()
+	s.Stats, s.UnsavedChanges, ok = sh.Engine.TryStats()
+	return s, ok
 }
 
 // minBusyTime is how long the state machine must stay in one call for its shard to count as busy.

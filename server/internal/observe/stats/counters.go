@@ -9,7 +9,6 @@
 package stats
 
 import (
-	"slices"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
@@ -82,10 +81,10 @@ func (c *Counters) SampleRates(now time.Time, counts Rated) {
 	c.rates.sample(now, counts)
 }
 
-// Totals returns a copy of the counters. It leaves the traffic, the clients and the response times to the caller.
+// Totals returns a copy of the counters. It leaves the commands, the traffic, the clients and the response times to the caller.
 func (c *Counters) Totals() Totals {
 	t := Totals{
-		Stats: slices.Clone(c.Commands), Lookups: c.lookups, Fetched: c.Fetched, Forwarded: c.forwarded,
+		Lookups: c.lookups, Fetched: c.Fetched, Forwarded: c.forwarded,
 		LeaseReads: c.LeaseReads, ColdReads: c.ColdReads, Reads: c.Reads, PerSecond: c.rates.perSecond(),
 	}
 	for _, n := range &c.lookups {

@@ -26,8 +26,8 @@ func TestCallCountsOnOneNode(t *testing.T) {
 		if x.forwarded {
 			c.CountForwarded(0, &x.tally, x.leaderCounts)
 		}
-		if got := c.Totals(); got.Stats[0].Calls != x.calls || got.Forwarded != x.elsewhere {
-			t.Errorf("%s: %d calls here and %d elsewhere, want %d and %d", x.name, got.Stats[0].Calls, got.Forwarded, x.calls, x.elsewhere)
+		if got := c.Totals(); c.Commands[0].Calls != x.calls || got.Forwarded != x.elsewhere {
+			t.Errorf("%s: %d calls here and %d elsewhere, want %d and %d", x.name, c.Commands[0].Calls, got.Forwarded, x.calls, x.elsewhere)
 		}
 	}
 }
@@ -39,12 +39,15 @@ func TestTotalsAddUpLoops(t *testing.T) {
 	c.Commands[1].Record(Untimed, false)
 	c.CountLookups(3, 2, 1)
 	c.Fetched.Count([]byte("*4\r\n+stale\r\n"))
-	sum, part := Totals{Stats: make([]CommandStat, 2)}, c.Totals()
+	sum, part := Totals{}, c.Totals()
+	part.Calls = c.Commands[1].Calls
+	s := c.Commands[1]
+	s.Add(&c.Commands[1])
 	c.Reset()
 	for _, part := range []Totals{part, part, c.Totals()} {
 		sum.Add(&part)
 	}
-	if s := sum.Stats[1]; sum.Calls != 2 || s.Failed != 2 || s.Timed() != 2 || sum.Hits != 4 || sum.Lookups[3] != (Lookups{4, 2}) || sum.Fetched.Stale != 2 {
+	if sum.Calls != 2 || s.Failed != 2 || s.Timed() != 2 || sum.Hits != 4 || sum.Lookups[3] != (Lookups{4, 2}) || sum.Fetched.Stale != 2 {
 		t.Errorf("the sum has %d calls, %+v, %d hits, %+v and %+v; want twice the loop's counts", sum.Calls, s, sum.Hits, sum.Lookups[3], sum.Fetched)
 	}
 }

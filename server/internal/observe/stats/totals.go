@@ -83,27 +83,35 @@ func (r *rateSampler) perSecond() (list [rated]float64) {
 	return list
 }
 
+// CommandSums adds up the statistics of all commands.
+type CommandSums struct {
+	Calls      uint64
+	WriteCalls uint64
+	ReadCalls  uint64 // of commands that read keys and write none
+	Restores   uint64 // calls of RESTORE
+	Spent      time.Duration
+}
+
 // Totals holds the statistics of one event loop, or the sum over all loops.
 type Totals struct {
-	Stats        []CommandStat
 	Hits, Misses uint64
 	Lookups      [keyspace.Databases]Lookups // by database
 	LeaseReads   uint64
 	ColdReads    uint64
 	Reads        reads.Counts
 	Fetched      Fetched
-	Calls        uint64
-	Forwarded    uint64 // calls that count on the leaders instead
-	PerSecond    [rated]float64
-	Traffic      transport.Traffic
-	Clients      clientTotals
-	Responses    ResponseTimes
+	CommandSums
+	Forwarded uint64 // calls that count on the leaders instead
+	PerSecond [rated]float64
+	Traffic   transport.Traffic
+	Clients   ClientTotals
+	Responses ResponseTimes
 
 	OtherReads, OtherWrites uint64 // socket reads and writes of all loops except the first
 }
 
-// clientTotals counts clients by state, and their memory and subscriptions.
-type clientTotals struct {
+// ClientTotals counts clients by state, and their memory and subscriptions.
+type ClientTotals struct {
 	Sessions, Blocked, Timed int
 	Forwarded                int            // clients of other nodes, which Sessions omits
 	Subscribers              int            // connections with subscriptions
@@ -116,10 +124,11 @@ type clientTotals struct {
 
 // Add adds the totals of an event loop.
 func (t *Totals) Add(l *Totals) {
-	for i := range l.Stats {
-		t.Stats[i].Add(&l.Stats[i])
-		t.Calls += l.Stats[i].Calls
-	}
+	t.Calls += l.Calls
+	t.WriteCalls += l.WriteCalls
+	t.ReadCalls += l.ReadCalls
+	t.Restores += l.Restores
+	t.Spent += l.Spent
 	t.Hits += l.Hits
 	t.Misses += l.Misses
 	for db, n := range l.Lookups {

@@ -12,6 +12,9 @@ const maxCollectWait = 10 * time.Millisecond
 // Published holds statistics whose collection can block, as on a lock that a long command holds. Readers get a new value if they
 // can, and otherwise the last one. At most one collection runs at a time.
 type Published[T any] struct {
+	// Try, if set before the first use, returns the current value if it can without waiting. That saves a goroutine.
+	Try func() (value T, ok bool)
+
 	load func() T
 	busy func() bool
 
@@ -57,6 +60,12 @@ func (p *Published[T]) Refresh() { p.begin() }
 
 // Get returns a value that was collected after the call began, or the last one if the source is busy for too long.
 func (p *Published[T]) Get() T {
+	if p.Try != nil {
+		if value, ok := p.Try(); ok {
+			p.Set(value)
+			return value
+		}
+	}
 	c, isNew := p.begin()
 	if p.await(c) && !isNew {
 		c, _ = p.begin()

@@ -4,7 +4,7 @@
 package clientinfo
 
 import (
-	"fmt"
+	"strconv"
 	"time"
 )
 
@@ -97,13 +97,39 @@ func (d *Description) Append(dst []byte) []byte {
 	if d.LastCommand != "" {
 		last = d.LastCommand
 	}
-	dst = fmt.Appendf(dst, "id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d",
-		d.ID, d.Addr, d.LocalAddr, d.FD, d.Name, d.Age/time.Second, d.Idle/time.Second, d.Flags, d.DB)
-	dst = fmt.Appendf(dst, " sub=%d psub=%d ssub=%d multi=%d watch=%d", d.Channels, d.Patterns, d.ShardChannels, queued, d.Watched)
-	dst = fmt.Appendf(dst, " qbuf=%d qbuf-free=0 argv-mem=%d multi-mem=%d rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d",
-		d.Memory.Unparsed, d.Memory.Waiting, d.Memory.Multi, d.HeldReplies, d.Memory.Replies, d.Memory.Total())
-	dst = fmt.Appendf(dst, " events=%s cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s tot-net-in=%d tot-net-out=%d tot-cmds=%d",
-		events, last, d.User, redirect, resp, d.LibName, d.LibVer, d.BytesIn, d.BytesOut, d.Commands)
+	text := func(name, value string) { dst = append(append(dst, name...), value...) }
+	count := func(name string, n uint64) { dst = strconv.AppendUint(append(dst, name...), n, 10) }
+	number := func(name string, n int) { dst = strconv.AppendInt(append(dst, name...), int64(n), 10) }
+	count("id=", d.ID)
+	text(" addr=", d.Addr)
+	text(" laddr=", d.LocalAddr)
+	number(" fd=", d.FD)
+	text(" name=", d.Name)
+	number(" age=", int(d.Age/time.Second))
+	number(" idle=", int(d.Idle/time.Second))
+	text(" flags=", d.Flags.String())
+	number(" db=", d.DB)
+	number(" sub=", d.Channels)
+	number(" psub=", d.Patterns)
+	number(" ssub=", d.ShardChannels)
+	number(" multi=", queued)
+	number(" watch=", d.Watched)
+	number(" qbuf=", d.Memory.Unparsed)
+	number(" qbuf-free=0 argv-mem=", d.Memory.Waiting)
+	number(" multi-mem=", d.Memory.Multi)
+	number(" rbs=0 rbp=0 obl=0 oll=", d.HeldReplies)
+	number(" omem=", d.Memory.Replies)
+	number(" tot-mem=", d.Memory.Total())
+	text(" events=", events)
+	text(" cmd=", last)
+	text(" user=", d.User)
+	number(" redir=", int(redirect))
+	number(" resp=", resp)
+	text(" lib-name=", d.LibName)
+	text(" lib-ver=", d.LibVer)
+	count(" tot-net-in=", d.BytesIn)
+	count(" tot-net-out=", d.BytesOut)
+	count(" tot-cmds=", d.Commands)
 	if d.Forwarded {
 		dst = append(dst, " forwarded=1"...)
 	}

@@ -14,6 +14,7 @@
 //
 // These run only if -only names them:
 //
+//	commands      the CPU time of every command, beside Valkey 9.1 (every_command.go)
 //	cost          the CPU time and latency of an ordinary load on 1 to 9 nodes, beside a Valkey Cluster
 //	beside        the latency of an application beside heavy clients and background work
 //	steady        a full cache at a fixed request rate
@@ -72,17 +73,18 @@ type bench struct {
 	report report
 	cgroup *controlGroup // for new servers; nil if they have no limits
 
-	peerOptions   peerOptions
-	besideOptions besideOptions
-	bulkOptions   bulkOptions
-	costOptions   costOptions
-	diskOptions   diskOptions
-	fleetOptions  fleetOptions
-	scaleOptions  scaleOptions
-	searchOptions searchOptions
-	steadyOptions steadyOptions
-	zonesOptions  zonesOptions
-	sharedOptions sharedOptions
+	peerOptions    peerOptions
+	besideOptions  besideOptions
+	bulkOptions    bulkOptions
+	commandOptions commandOptions
+	costOptions    costOptions
+	diskOptions    diskOptions
+	fleetOptions   fleetOptions
+	scaleOptions   scaleOptions
+	searchOptions  searchOptions
+	steadyOptions  steadyOptions
+	zonesOptions   zonesOptions
+	sharedOptions  sharedOptions
 
 	slowDiskOptions slowDiskOptions
 	netDiskOptions  netDiskOptions
@@ -118,6 +120,7 @@ type measurement struct {
 
 var measurements = []measurement{
 	{"peers", (*bench).peers},
+	{"commands", (*bench).everyCommand},
 	{"cost", (*bench).cost},
 	{"memory", (*bench).memory},
 	{"standby", (*bench).standby},
@@ -145,7 +148,7 @@ var measurements = []measurement{
 }
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"cost", "queues", "transfer", "invalidation", "search", "beside", "bulk", "reshard", "growth", "balance", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "idle-shards", "shared", "profile"}
+var longMeasurements = []string{"commands", "cost", "queues", "transfer", "invalidation", "search", "beside", "bulk", "reshard", "growth", "balance", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "idle-shards", "shared", "profile"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -188,6 +191,8 @@ func runBenchmarks() error {
 	disk.register()
 	var peers peerOptions
 	peers.register()
+	var commands commandOptions
+	commands.register()
 	var cost costOptions
 	cost.register()
 	var search searchOptions
@@ -234,7 +239,7 @@ func runBenchmarks() error {
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, writesBaseline: *writesBaseline, profileDir: *profileDir, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
 	b.costOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions, b.zonesOptions, b.sharedOptions = cost, bulk, scale, fleet, zones, shared
 	b.slowDiskOptions, b.netDiskOptions, b.reshardOptions = slowDisk.complete(*quick), netDisk.complete(*quick), reshard.complete(*quick)
-	b.queuesOptions, b.besideOptions, b.balanceOptions = queues, beside, balance.complete(*quick)
+	b.queuesOptions, b.besideOptions, b.balanceOptions, b.commandOptions = queues, beside, balance.complete(*quick), commands
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}

@@ -25,7 +25,8 @@ type report struct {
 	Zones  zonesReport   `json:"zones,omitempty"`
 	Shared sharedReport  `json:"shared,omitempty"`
 
-	NetDisk *netDiskReport `json:"netdisk,omitempty"`
+	NetDisk  *netDiskReport `json:"netdisk,omitempty"`
+	Commands commandReport  `json:"commands,omitempty"`
 }
 
 // row is one line of the table: Larder's result, redis-server's if it was measured, and the target.
@@ -133,6 +134,10 @@ func (r *report) print(w io.Writer) {
 	for _, peers := range r.Peers {
 		fmt.Fprintln(w)
 		peers.print(w)
+	}
+	if r.Commands != nil {
+		fmt.Fprintln(w)
+		r.Commands.print(w)
 	}
 	if r.Beside != nil {
 		fmt.Fprintln(w)

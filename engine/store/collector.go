@@ -41,7 +41,7 @@ type collector struct {
 	lastSurveyed uint64 // a file's number; belongs to the goroutine
 	debt         collectorDebt
 
-	passLock chan struct{}             // serializes collectBest
+	passLock chan struct{}             // serializes the passes that may run without the commit lock
 	watch    atomic.Pointer[passWatch] // of the unlocked pass; nil if there is none
 
 	mu struct {
@@ -249,7 +249,9 @@ func (s *Store) pickVictims(target float64, maxNumber uint64) (victims []*valueF
 		return victims
 	}
 	slices.SortStableFunc(candidates, func(a, b candidate) int { return cmp.Compare(a.file.dataSize, b.file.dataSize) })
-	for _, c := range candidates[:maxVictims/2] {
+	// A pass may keep files with different dictionaries apart, and would then merge none.
+	alike := largestGroup(candidates[:maxVictims], func(c candidate) uint64 { return c.file.dictionaryID })
+	for _, c := range alike[:min(len(alike), maxVictims/2)] {
 		if !take(c.file) {
 			break
 		}
@@ -260,6 +262,11 @@ func (s *Store) pickVictims(target float64, maxNumber uint64) (victims []*valueF
 // CollectGarbage estimates the garbage in all value files, and rewrites those with the most until its share is at most target. The
 // store does the same in the background; see SetRoom. Space that an open view needs returns when the view is closed.
 func (s *Store) CollectGarbage(ctx context.Context, target float64) error {
+	return s.collectGarbage(ctx, target, func(victims []*valueFile) []*valueFile { return victims })
+}
+
+// collectGarbage is CollectGarbage, but each pass takes only the victims that filter returns.
+func (s *Store) collectGarbage(ctx context.Context, target float64, filter func([]*valueFile) []*valueFile) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
@@ -273,7 +280,7 @@ func (s *Store) CollectGarbage(ctx context.Context, target float64) error {
 		if err := s.lockCommits(ctx, true); err != nil {
 			return err
 		}
-		victims := s.pickVictims(target, maxNumber)
+		victims := filter(s.pickVictims(target, maxNumber))
 		var err error
 		if len(victims) > 0 {
 			_, err = s.collect(ctx, victims)

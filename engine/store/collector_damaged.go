@@ -84,12 +84,10 @@ func (p *pass) copyFromDamaged(f *valueFile) error {
 
 // collectDamaged replaces a damaged value file, all of whose live records are readable.
 func (s *Store) collectDamaged(ctx context.Context, f *valueFile) error {
-	select {
-	case s.collector.passLock <- struct{}{}:
-		defer func() { <-s.collector.passLock }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := s.lockPasses(ctx); err != nil {
+		return err
 	}
+	defer s.unlockPasses()
 	f.damaged.Store(true)
 	_, err := s.runUnlockedPass(ctx, []*valueFile{f})
 	if s.values.current.Load().find(f.number) == nil { // possibly by another pass

@@ -14,7 +14,8 @@ import (
 
 // collect copies the live records of the victims to new value files, and replaces the victims with those in one ingestion. It returns
 // the bytes that this frees: none if it was interrupted or has found a damaged file. The caller holds the commit lock, so no key
-// changes between the check that its record is live and the ingestion of its new pointer.
+// changes between the check that its record is live and the ingestion of its new pointer. Victims that need another dictionary than
+// most are left for a later pass.
 func (s *Store) collect(ctx context.Context, victims []*valueFile) (freed int64, err error) {
 	s.collector.overtake(victims)
 	return s.collectWith(ctx, victims, s.runPass)
@@ -87,6 +88,7 @@ func (s *Store) runPass(ctx context.Context, victims []*valueFile) (freed int64,
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, p.discard()) }()
+	victims = p.chooseDictionary(victims)
 	if err := s.copyLiveRecords(p, victims); err != nil {
 		return 0, err
 	}
@@ -125,7 +127,6 @@ func (p *pass) checkInterrupted() error {
 
 // copyLiveRecords merges the victims in the order of their keys, so that lookups, new pointers and new records are all sequential.
 func (s *Store) copyLiveRecords(p *pass, victims []*valueFile) (err error) {
-	p.values.sharing.expectCopiesOf(victims)
 	if len(victims) == 1 && victims[0].damaged.Load() {
 		return p.copyFromDamaged(victims[0])
 	}

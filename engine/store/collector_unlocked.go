@@ -104,15 +104,25 @@ func (c *collector) overtake(victims []*valueFile) {
 	}
 }
 
+// lockPasses takes collector.passLock, which comes before the commit lock.
+func (s *Store) lockPasses(ctx context.Context) error {
+	select {
+	case s.collector.passLock <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (s *Store) unlockPasses() { <-s.collector.passLock }
+
 // collectBest runs one pass if the value files have more than the given share of garbage, and returns the bytes that it has freed. A
 // large pass holds the commit lock only at its end.
 func (s *Store) collectBest(ctx context.Context, target float64) (freed int64, err error) {
-	select {
-	case s.collector.passLock <- struct{}{}:
-		defer func() { <-s.collector.passLock }()
-	case <-ctx.Done():
-		return 0, context.Cause(ctx)
+	if err := s.lockPasses(ctx); err != nil {
+		return 0, err
 	}
+	defer s.unlockPasses()
 	victims := s.pickVictims(target, math.MaxUint64)
 	if totalSize(victims) >= s.minUnlockedPass() {
 		return s.collectWith(ctx, victims, s.runUnlockedPass)
@@ -138,6 +148,7 @@ func (s *Store) runUnlockedPass(ctx context.Context, victims []*valueFile) (free
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, p.discard()) }()
+	victims = p.chooseDictionary(victims)
 	if err := s.lockCommits(ctx, false); err != nil { // no commit is half done when the watch begins
 		return 0, err
 	}

@@ -27,7 +27,9 @@ func (s *Store) Erase(ctx context.Context, viewTimeout time.Duration) error {
 		return errors.Join(err, s.Reclaim(ctx))
 	}
 	// A pass over value files leaves tables that point to the new files, so the tables come second.
-	if err := s.rewriteFilesWithGarbage(ctx, viewTimeout); err != nil {
+	if err := s.rewriteFilesWithGarbage(ctx, viewTimeout); errors.Is(err, ErrViewKeepsData) {
+		return errors.Join(err, s.Reclaim(ctx))
+	} else if err != nil {
 		return err
 	}
 	if err := s.Reclaim(ctx); err != nil {
@@ -133,12 +135,10 @@ func (s *Store) rewriteFilesWithGarbage(ctx context.Context, timeout time.Durati
 	epoch := s.dictionaries.beginEpoch()
 	// A pass in progress may have copied records that have been deleted since.
 	s.InterruptCollection()
-	select {
-	case s.collector.passLock <- struct{}{}:
-		<-s.collector.passLock
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := s.lockPasses(ctx); err != nil {
+		return err
 	}
+	s.unlockPasses()
 	var sample *valueSample
 	if s.mayShareDictionaries() {
 		sample = s.newValueSample()
@@ -148,35 +148,11 @@ func (s *Store) rewriteFilesWithGarbage(ctx context.Context, timeout time.Durati
 		return err
 	}
 	s.renewDictionary(sample, epoch)
-	return s.rewriteWithStaleFiles(ctx, append(files, s.recompressibleFiles()...), epoch, timeout)
-}
-
-// collectFirstOf runs one pass over the first of the files, and returns those that remain. It takes as many as the collector would,
-// because each pass adds a table that compactions must merge with all others.
-func (s *Store) collectFirstOf(ctx context.Context, files []*valueFile) (remaining []*valueFile, err error) {
-	if err := s.lockCommits(ctx, false); err != nil {
-		return nil, err
+	if err := s.rewriteWithStaleFiles(ctx, files, epoch, timeout); err != nil {
+		return err
 	}
-	defer s.unlockCommits()
-	// The collector may have taken a file, and an interrupted pass leaves its files in place.
-	isGone := func(f *valueFile) bool { return s.values.current.Load().find(f.number) == nil }
-	files = slices.DeleteFunc(files, isGone)
-	if len(files) == 0 {
-		return nil, nil
-	}
-	limit := s.passSize(s.values.current.Load().bytes)
-	var victims []*valueFile
-	for _, f := range files {
-		if f.damaged.Load() || len(victims) == maxVictims || totalSize(victims) >= limit {
-			break
-		}
-		victims = append(victims, f)
-	}
-	if len(victims) == 0 {
-		return nil, fmt.Errorf("store: %s is damaged, and cannot be rewritten", files[0].path)
-	}
-	_, err = s.collect(ctx, victims)
-	return slices.DeleteFunc(files, isGone), err
+	// This includes the values that have just lost a dictionary which suited them better than the new one.
+	return s.recompress(ctx, timeout)
 }
 
 // rewriteBottomTables rewrites the tables of the lowest level that hold deleted records, which happens if a view was

@@ -24,7 +24,7 @@ type Metrics struct {
 	ValueFiles          int
 	ValueBytes          int64 // of the value files that keys point to, garbage included
 	ValueGarbageBytes   int64 // estimated part of ValueBytes that garbage collection can free; it is updated shortly after each checkpoint
-	RecompressibleBytes int64 // live part of ValueBytes that Recompress would rewrite
+	RecompressibleBytes int64 // live part of ValueBytes that Recompress would try; 0 while a view is open
 	ObsoleteBytes       int64 // part of DiskBytes in value files that are removed as soon as no view or read needs them
 	LiveBytes           int64 // the current tables and value files without GarbageBytes
 	PendingBytes        int64 // of value files that are not committed yet; not part of DiskBytes
@@ -72,8 +72,10 @@ func (s *Store) addValueMetrics(m *Metrics) {
 	m.ValueFiles, m.ValueBytes = len(set.files), set.bytes
 	m.ValueGarbageBytes, _ = set.garbage()
 	m.GarbageBytes += m.ValueGarbageBytes
-	for _, f := range s.recompressibleFiles() {
-		m.RecompressibleBytes += f.liveBytes()
+	if m.OldestView == 0 {
+		for _, f := range s.recompressibleFiles() {
+			m.RecompressibleBytes += f.liveBytes()
+		}
 	}
 	m.ObsoleteBytes = max(onDisk-set.bytes, 0)
 	m.LiveBytes = max(m.LiveBytes+m.ValueBytes-m.GarbageBytes, 0)

@@ -37,8 +37,8 @@ const (
 
 const (
 	maxSharedDictionarySize = 64 << 10
-	// sharedDictionaryMemory is about the heap size of a loaded dictionary with its decoder.
-	sharedDictionaryMemory = 192 << 10
+	// maxBlockDecoders limits the concurrent reads that decode with one dictionary. Each needs buffers, which the dictionary keeps.
+	maxBlockDecoders = 4
 
 	zstdWindowLog    = 18 // covers the dictionary and a whole block
 	zstdDictionaryID = 1  // in the omitted frame header; each decoder has only one dictionary
@@ -65,6 +65,14 @@ type sharedDictionary struct {
 	// Guarded by sharedDictionaries.mu.
 	epoch   uint64 // in which its sample was taken; 0 if it was read from a file
 	writers int    // that have files with it which are not committed yet
+}
+
+func blockDecoders() int { return min(cpus.Count(), maxBlockDecoders) }
+
+// sharedDictionaryMemory returns about the heap size of a loaded dictionary, once all of its decoders have been used.
+func sharedDictionaryMemory() int64 {
+	const dictionary, blockDecoder = 112 << 10, 160 << 10
+	return dictionary + int64(blockDecoders())*blockDecoder
 }
 
 func dictionaryIDOf(frame []byte) uint64 { return max(xxh3.Hash(frame), nothingToShare+1) }
@@ -109,7 +117,7 @@ func newSharedDictionary(frame []byte) (*sharedDictionary, error) {
 	if err != nil {
 		return nil, errors.Join(errDictionary, err)
 	}
-	decoder, err := newZstdDecoder(zstd.WithDecoderDicts(dictionary), zstd.WithDecoderConcurrency(cpus.Count()))
+	decoder, err := newZstdDecoder(zstd.WithDecoderDicts(dictionary), zstd.WithDecoderConcurrency(blockDecoders()))
 	if err != nil {
 		return nil, errors.Join(errDictionary, err)
 	}

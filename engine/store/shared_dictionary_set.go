@@ -165,7 +165,7 @@ func (x *sharedDictionaries) internLocked(d *sharedDictionary) *sharedDictionary
 func (x *sharedDictionaries) bytes() int64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return int64(len(x.mu.loaded)) * sharedDictionaryMemory
+	return int64(len(x.mu.loaded)) * sharedDictionaryMemory()
 }
 
 // acquire returns the current dictionary for a writer, which must release it. It returns nil if there is none.
@@ -177,6 +177,17 @@ func (x *sharedDictionaries) acquire() *sharedDictionary {
 		d.writers++
 	}
 	return d
+}
+
+// acquireIfUsable is acquire for a given dictionary. It fails if that has been unloaded, or is stale and no longer current.
+func (x *sharedDictionaries) acquireIfUsable(d *sharedDictionary) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.mu.loaded[d.id] != d || d.epoch < x.mu.epoch && d != x.current.Load() {
+		return false
+	}
+	d.writers++
+	return true
 }
 
 func (x *sharedDictionaries) release(acquired []*sharedDictionary) {

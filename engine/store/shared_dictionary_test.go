@@ -110,7 +110,7 @@ func TestSharingWaitsForPermission(t *testing.T) {
 	collectAll(t, s)
 	awaitCollector(s)
 	checkVersion(t, s, keys, themed(1), 2)
-	if got := dictionaryIDs(sharedFiles(s)); !slices.Equal(got, ids) || s.dictionaries.bytes() != sharedDictionaryMemory {
+	if got := dictionaryIDs(sharedFiles(s)); !slices.Equal(got, ids) || s.dictionaries.bytes() != sharedDictionaryMemory() {
 		t.Errorf("after a restart, the files have the dictionaries %x in %d bytes, want %x", got, s.dictionaries.bytes(), ids)
 	}
 }
@@ -186,7 +186,7 @@ func TestDictionaryFollowsTheValues(t *testing.T) {
 	if !slices.Equal(list(t, v, All()), want) || !slices.Equal(uncached, want) || !slices.Equal(exported, want) {
 		t.Errorf("the view has changed; errors: %v, %v", uncachedErr, exportErr)
 	}
-	if err := errors.Join(v.Close(), s.removeObsolete()); err != nil || s.dictionaries.bytes() != sharedDictionaryMemory {
+	if err := errors.Join(v.Close(), s.removeObsolete()); err != nil || s.dictionaries.bytes() != sharedDictionaryMemory() {
 		t.Errorf("without the view, dictionaries take %d bytes; error: %v", s.dictionaries.bytes(), err)
 	}
 	checkpoint(t, s, 5, func(c *Checkpoint) { c.DropNamespace(1) })

@@ -30,6 +30,7 @@ type valueFile struct {
 	damaged    atomic.Bool                      // garbage collection cannot read the file, and skips it
 	dictionary atomic.Pointer[dictionary]       // the private one; nil until a read needs it
 	shared     atomic.Pointer[sharedDictionary] // likewise
+	unsuited   atomic.Uint64                    // the ID of a shared dictionary that Recompress has found not to shrink the file
 
 	// Guarded by the lock of the handle cache.
 	handles [accessKinds]*handle // nil if the file is not open

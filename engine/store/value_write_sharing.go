@@ -12,6 +12,9 @@ type writerSharing struct {
 	expected int64  // bytes of the values that it will probably get
 	insists  bool   // it uses a shared dictionary even if the store is hurried
 
+	copies bool              // it belongs to a pass
+	chosen *sharedDictionary // by that pass, which uses no other one; may be nil
+
 	given, givenToFile int64 // bytes of keys and values: all so far, and those in the open file
 
 	sample     *valueSample // nil unless one is being taken
@@ -24,9 +27,12 @@ func (s *Store) newWriterSharing() writerSharing {
 	return writerSharing{allowed: s.mayShareDictionaries(), epoch: epoch}
 }
 
-// expectCopiesOf announces that the writer gets the live records of some files. Those with a shared dictionary are cheapest to
-// copy with it.
-func (w *writerSharing) expectCopiesOf(files []*valueFile) {
+// expectCopiesOf announces that the writer gets the live records of some files, and that it may use only d, which the caller
+// has acquired unless it is nil.
+func (w *writerSharing) expectCopiesOf(files []*valueFile, d *sharedDictionary) {
+	if w.copies, w.chosen = true, d; d != nil {
+		w.acquired = append(w.acquired, d)
+	}
 	for _, f := range files {
 		w.expected += 2 * f.liveBytes() // before compression
 	}
@@ -39,6 +45,9 @@ func (w *valueWriter) wantedDictionary() *sharedDictionary {
 	if !x.allowed || max(x.expected, x.given) < s.minSharedBytes() || s.isHurried() && !x.insists {
 		return nil
 	}
+	if x.copies {
+		return x.chosen
+	}
 	return s.dictionaries.current.Load()
 }
 
@@ -50,13 +59,15 @@ func (w *valueWriter) wantsOtherDictionary() bool {
 // beginEncoding prepares the encoder for a new file, and begins a sample if one is due.
 func (w *valueWriter) beginEncoding() error {
 	s, x := w.store, &w.sharing
-	var d *sharedDictionary
-	if w.wantedDictionary() != nil {
+	d := w.wantedDictionary()
+	if d != nil && !x.copies {
 		if d = s.dictionaries.acquire(); d != nil {
 			x.acquired = append(x.acquired, d)
 		}
 	}
-	if x.allowed && x.sample == nil && s.dictionaries.untilTraining.Load() <= 0 {
+	// A pass has old values. A dictionary for them would displace the one for new values, which would then be trained again.
+	mayTrain := x.allowed && (!x.copies || s.dictionaries.current.Load() == nil)
+	if mayTrain && x.sample == nil && s.dictionaries.untilTraining.Load() <= 0 {
 		if epoch, untrained := s.dictionaries.state(); epoch == x.epoch {
 			x.sample, x.trainsSoon = s.newValueSample(), untrained
 		}

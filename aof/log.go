@@ -318,6 +318,7 @@ type Stats struct {
 	Segments        int    // excluding spares and the prepared segment
 	Spares          int    // files kept for reuse, including the prepared segment
 	Bytes           int64  // total size of all files
+	Used            int64  // part of Bytes that the records of Segments take
 	Writes          uint64 // system calls that appended records
 	Written         int64  // bytes of records
 	Unsynced        int64  // bytes of Written that are not yet on stable storage
@@ -372,6 +373,7 @@ func (l *Log) Stats() Stats {
 	}
 	for _, s := range l.mu.segments {
 		st.Bytes += s.onDisk()
+		st.Used += s.end
 	}
 	if len(l.mu.segments) > 0 {
 		st.Room = max(l.currentLocked().size-l.currentLocked().end, 0)

@@ -15,6 +15,9 @@ import (
 // that much forward into a new segment.
 const carriedLogBytes = 512 << 10
 
+// maxLogSpares limits the files that the log keeps for reuse, each of which is open.
+const maxLogSpares = 8
+
 // SegmentSize returns log-segment-size, capped for small disks and for a small load.
 func (mgr *Manager) SegmentSize(v *config.Values) int64 {
 	return mgr.Space(v).LogSegment(v.LogSegmentSize, *mgr.logLoad.Load())
@@ -36,10 +39,10 @@ func (mgr *Manager) CheckpointLogBytes(v *config.Values) int64 {
 }
 
 // logSpares returns the argument for aof.Log.SetSpares. If the segment size is capped, this is the number of segments
-// that one checkpoint retires, and otherwise 0.
+// that one checkpoint retires, up to maxLogSpares, and otherwise 0.
 func (mgr *Manager) logSpares(v *config.Values) int {
 	if size := mgr.SegmentSize(v); size < v.LogSegmentSize {
-		return int(mgr.CheckpointLogBytes(v)/size) + 1
+		return int(min(mgr.CheckpointLogBytes(v)/size+1, maxLogSpares))
 	}
 	return 0
 }
@@ -60,7 +63,7 @@ func (mgr *Manager) CatchUpLimits() raftfsm.CatchUpLimits {
 // observeLog returns the state of the log.
 func (mgr *Manager) observeLog() governor.Log {
 	s := mgr.AOF.Stats()
-	return governor.Log{Bytes: s.Bytes, Written: s.Written - s.Carried}
+	return governor.Log{Bytes: s.Bytes, Used: s.Used, Written: s.Written - s.Carried}
 }
 
 // truncateLog checkpoints all shards and retires the log segments that become obsolete. With shrink it also removes the

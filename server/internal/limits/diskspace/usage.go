@@ -40,7 +40,7 @@ func (mgr *Manager) WatchUsage(ctx context.Context) {
 		background.Signal(mgr.Polled)
 		mgr.Planned()
 		disk, log := mgr.lastDisk(), mgr.observeLog()
-		mgr.sizeLog(func(l governor.LogLoad) governor.LogLoad { return l.Observe(disk.Now, log.Written, disk.Usage.Stores) })
+		mgr.sizeLog(func(l governor.LogLoad) governor.LogLoad { return l.Observe(disk.Now, log, disk.Usage.Stores) })
 		mgr.sizeReserve(&disk)
 		return tick.Delay(d.DiskPoll())
 	})

@@ -26,6 +26,7 @@ func RecoveryCompactionDue(size, tableGarbage int64) bool {
 // Log is the state of the node's log.
 type Log struct {
 	Bytes   int64 // on disk
+	Used    int64 // part of Bytes that is not preallocated or spare
 	Written int64 // total of all appends, without the copies that a truncation makes of retained entries
 }
 

@@ -92,11 +92,31 @@ func TestLogSegmentFollowsTheLoad(t *testing.T) {
 	} {
 		for range c.seconds {
 			now, written = now+time.Second, written+c.rate
-			load = load.Observe(now, written, c.stores)
+			load = load.Observe(now, Log{Written: written}, c.stores)
 		}
 		if got := (Space{}).LogSegment(64*mb, load); got != c.want {
 			t.Errorf("%s: got %d bytes, want %d", c.name, got, c.want)
 		}
+	}
+}
+
+// A slowly growing log fits into few files, and gets small segments again when it is idle.
+func TestLongLogHasFewSegments(t *testing.T) {
+	var load LogLoad
+	var log Log
+	now, segments := time.Duration(0), 0
+	for log.Used < 384*mb { // checkpoint-log-bytes, and the log that is retained for followers
+		now, log.Written, log.Used = now+time.Second, log.Written+mb/4, log.Used+mb/4
+		if load = load.Observe(now, log, 30*mb); log.Bytes < log.Used {
+			log.Bytes += Space{}.LogSegment(64*mb, load)
+			segments++
+		}
+	}
+	if segments > 16 {
+		t.Errorf("%d bytes take %d segments", log.Used, segments)
+	}
+	if got := (Space{}).LogSegment(64*mb, load.Idle().Observe(now+time.Second, log, 30*mb)); got != 4*mb {
+		t.Errorf("an idle log has segments of %d bytes", got)
 	}
 }
 

@@ -77,7 +77,7 @@ func (m *model) tick(bytes, overwrites int64) {
 	}
 	m.remove(min(overwrites, m.live))
 	m.live, m.dirty, m.accepted = m.live+bytes, m.dirty+bytes, m.accepted+bytes
-	m.log = Log{m.log.Bytes + bytes, m.log.Written + bytes}
+	m.log = Log{Bytes: m.log.Bytes + bytes, Written: m.log.Written + bytes}
 
 	if m.cache && d.Bound > 0 {
 		size := float64(m.live) + m.allowance.Update(m.now, m.log.Bytes, d.Bound)

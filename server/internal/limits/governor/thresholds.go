@@ -91,6 +91,10 @@ const (
 	storeSegmentDivisor = 32              // of the stores' size
 	minSegmentTime      = 2 * time.Second // that a segment lasts at the peak rate
 	peakRateMemory      = time.Minute     // time constant of that peak
+
+	// Spare and preallocated space does not count here, because it grows with the segments.
+	usedSegmentDivisor = 4                // of the peak of the log's records
+	peakUsedMemory     = 10 * time.Minute // time constant of that peak, which must last from one checkpoint to the next
 )
 
 // Freeing garbage near the bound.

@@ -66,9 +66,8 @@ func (sh *Shard) compactIfDue(isIdle func() bool) {
 	if !g.CompactionDue(idle) {
 		return
 	}
-	needsIdle := !g.CompactionDue(false)
-	stop := func() bool { return preempt() || needsIdle && !isIdle() }
-	if err := runUntil(sh.Ctx, preemptionPoll, stop, func(ctx context.Context) error { return sh.compact(ctx, idle) }); err != nil {
+	c := routineCompaction{beganIdle: idle, needsIdle: !g.CompactionDue(false), isIdle: isIdle, preempt: preempt}
+	if err := c.run(sh.Ctx, sh.Engine.Store()); err != nil {
 		sh.mgr.Log.Warn("the space of deleted keys could not be freed", "shard", sh.ID, "error", err)
 	}
 	if g.Size-sh.observeGarbage(false).Size >= g.Freeable(idle)/4 {
@@ -80,11 +79,28 @@ func (sh *Shard) compactIfDue(isIdle func() bool) {
 	b.overwritesFrom = ended + governor.OverwriteRest(ended-began)
 }
 
-// compact runs a routine compaction. Recompression leaves garbage in the tables, so it comes first.
-func (sh *Shard) compact(ctx context.Context, idle bool) (err error) {
-	store := sh.Engine.Store()
-	if idle {
-		err = store.Recompress(ctx)
+// routineCompaction is one compaction of a whole store.
+type routineCompaction struct {
+	beganIdle, needsIdle bool
+	isIdle, preempt      func() bool
+}
+
+// compactable is the part of a store that a routineCompaction uses.
+type compactable interface {
+	Recompress(ctx context.Context) error
+	ReclaimTo(ctx context.Context, garbageShare float64) error
+}
+
+// run recompresses values while the node is idle. That leaves garbage in the tables, so it comes first.
+func (c routineCompaction) run(ctx context.Context, store compactable) (err error) {
+	if c.beganIdle {
+		err = runUntil(ctx, preemptionPoll, func() bool { return c.preempt() || !c.isIdle() }, store.Recompress)
 	}
-	return errors.Join(err, store.ReclaimTo(ctx, governor.RoutineGarbage(idle)))
+	stop := func() bool { return c.preempt() || c.needsIdle && !c.isIdle() }
+	if stop() {
+		return err
+	}
+	return errors.Join(err, runUntil(ctx, preemptionPoll, stop, func(ctx context.Context) error {
+		return store.ReclaimTo(ctx, governor.RoutineGarbage(c.beganIdle))
+	}))
 }

@@ -25,3 +25,34 @@ func TestRunUntilPreemptsBlockedWork(t *testing.T) {
 		}
 	})
 }
+
+// endlessRecompression is a store whose recompression runs until it is cancelled.
+type endlessRecompression struct{ reclaimed bool }
+
+func (*endlessRecompression) Recompress(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func (s *endlessRecompression) ReclaimTo(ctx context.Context, _ float64) error {
+	s.reclaimed = ctx.Err() == nil
+	return nil
+}
+
+// Recompression ends when writes resume, even if the garbage justifies the rest of the compaction.
+func TestRecompressionEndsWithIdleness(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, needsIdle := range []bool{false, true} {
+			start, store := time.Now(), new(endlessRecompression)
+			err := routineCompaction{
+				beganIdle: true,
+				needsIdle: needsIdle,
+				isIdle:    func() bool { return time.Since(start) < time.Second },
+				preempt:   func() bool { return time.Since(start) >= time.Minute },
+			}.run(t.Context(), store)
+			if took := time.Since(start); err != nil || took != time.Second || store.reclaimed == needsIdle {
+				t.Errorf("needsIdle %t: got %v after %v; reclaimed: %t", needsIdle, err, took, store.reclaimed)
+			}
+		}
+	})
+}

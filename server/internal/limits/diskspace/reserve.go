@@ -67,14 +67,29 @@ func (r *Reserve) retryTableWrite(do func() error) error {
 }
 
 // Open creates the reserve in a data directory. disk is the size of the file system in bytes, or 0 if unknown.
-// The files keep their size, or are as small as for a node without data, until Resize is called.
+// The files keep their size, or are as small as for a node without data, until Resize is called. Larger ones may not fit, and
+// an intact reserve would then count as exhausted.
 func (r *Reserve) Open(dir string, disk int64, free func() (int64, error)) error {
 	r.dir, r.free, r.maxFileSize = filepath.Join(dir, datadir.ReserveName), free, governor.ReserveFileSize(disk)
-	bytes, err := free()
-	needed := governor.Space{Size: disk, Free: bytes, FreeKnown: err == nil}.ReserveFile(0)
-	r.fileSize.Store(min(max(needed, allocatedBytes(r.filePath(0))), r.maxFileSize))
+	size := r.existingFileSize(governor.MinReserveFileSize(disk))
+	if size == 0 {
+		bytes, err := free()
+		size = governor.Space{Size: disk, Free: bytes, FreeKnown: err == nil}.ReserveFile(0)
+	}
+	r.fileSize.Store(min(size, r.maxFileSize))
 	r.headroom.bytes.Store(allocatedBytes(r.headroomPath()))
 	return r.Refill()
+}
+
+// existingFileSize returns the size of the smallest file that holds space, but at least minSize, or 0 if there is none. The
+// sizes differ after an interrupted Resize.
+func (r *Reserve) existingFileSize(minSize int64) (size int64) {
+	for i := range governor.ReserveFiles {
+		if bytes := allocatedBytes(r.filePath(i)); 2*bytes >= minSize && (size == 0 || bytes < size) {
+			size = max(bytes, minSize)
+		}
+	}
+	return size
 }
 
 // Resize replaces the files with others of the given size, one at a time. It does nothing while the reserve is incomplete or
@@ -84,7 +99,7 @@ func (r *Reserve) Resize(size int64) error {
 	if size == r.FileSize() {
 		return nil
 	}
-	for i := governor.ReserveFiles - 1; i >= 0; i-- { // Open takes the size from the first file
+	for i := range governor.ReserveFiles {
 		if resized, err := r.resizeFile(i, size); !resized {
 			return err
 		}

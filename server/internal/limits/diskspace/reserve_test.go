@@ -188,3 +188,27 @@ func TestReserveIsResized(t *testing.T) {
 	}
 	expect("shrunk", r, small)
 }
+
+// A small reserve is still intact after something else has filled the disk, also if the node had stopped while resizing it.
+func TestSmallReserveSurvivesARestartOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	const disk = 1 << 40
+	dir, r := t.TempDir(), &Reserve{}
+	if err := r.Open(dir, disk, func() (int64, error) { return disk, nil }); err != nil {
+		t.Fatal(err)
+	}
+	for _, resized := range []int{0, 3} {
+		for i := range resized {
+			if err := allocateFile(r.filePath(i), governor.ReserveFileSize(disk)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		reopened := &Reserve{}
+		if err := reopened.Open(dir, disk, func() (int64, error) { return 0, nil }); !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("got %v, want ENOSPC", err)
+		}
+		if reopened.NoteFull(); reopened.RejectsEntries() || reopened.AtFloor(governor.ReserveFiles-1) {
+			t.Errorf("with %d larger files, %d files are left", resized, reopened.filesLeft.Load())
+		}
+	}
+}

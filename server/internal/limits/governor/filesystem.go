@@ -70,6 +70,11 @@ func ReserveFileSize(disk int64) int64 {
 	return size
 }
 
+// MinReserveFileSize returns the least result of Space.ReserveFile for a file system of the given size.
+func MinReserveFileSize(disk int64) int64 {
+	return min(ReserveFileSize(disk), reserveStep/ReserveFiles)
+}
+
 // ReserveFile returns the size of one reserve file for a node that uses the given bytes. Freeing space rewrites at most the
 // node's own files, so a small node needs less than ReserveFileSize, as long as there is room to grow the reserve later.
 func (s Space) ReserveFile(used int64) int64 {

@@ -25,7 +25,7 @@ type invalidateCmd struct {
 	Source      string   `arg:"" optional:"" env:"LARDER_INVALIDATE_FROM" help:"The database: postgres://user@host:port/database. PGPASSWORD, PGSSLMODE and the other variables of psql complete it."`
 	Delete      []string `required:"" sep:"none" placeholder:"TABLE=TEMPLATE" help:"The key to delete when a row of a table changes, such as 'users=user:{id}'. Repeatable."`
 	To          []string `default:"127.0.0.1:6379" placeholder:"HOST:PORT" help:"The Larder server, or several nodes of a cluster."`
-	DB          int      `name:"db" placeholder:"N" help:"The number of Larder's database."`
+	DB          *int     `name:"db" placeholder:"N" help:"The number of Larder's database. Defaults to the one in which the user starts."`
 	Slot        string   `default:"larder" placeholder:"NAME" help:"The replication slot, which is created if necessary (default: ${default})."`
 	Publication string   `default:"larder" placeholder:"NAME" help:"The publication, which must exist (default: ${default})."`
 	Metrics     string   `placeholder:"HOST:PORT" help:"Serve /metrics, /livez and /readyz at this address."`
@@ -71,7 +71,7 @@ func (c *invalidateCmd) Run() error {
 }
 
 func (c *invalidateCmd) newFollower() (_ *invalidate.Follower, err error) {
-	o := invalidate.Options{Source: c.Source, Slot: c.Slot, Publication: c.Publication, To: c.To, DB: c.DB, Log: slog.New(slog.NewTextHandler(os.Stderr, nil))}
+	o := invalidate.Options{Source: c.Source, Slot: c.Slot, Publication: c.Publication, To: c.To, Log: slog.New(slog.NewTextHandler(os.Stderr, nil))}
 	for _, text := range c.Delete {
 		rule, err := invalidate.ParseRule(text)
 		if err != nil {
@@ -82,5 +82,9 @@ func (c *invalidateCmd) newFollower() (_ *invalidate.Follower, err error) {
 	if o.Dialer, err = c.dialer(); err != nil {
 		return nil, err
 	}
+	if c.DB != nil {
+		o.DB = *c.DB
+	}
+	o.Dialer.KeepsDatabase = c.DB == nil // as the application's clients do
 	return invalidate.New(o)
 }

@@ -19,7 +19,8 @@ type options struct {
 	host, port, socket string
 	user, password     string
 	database           int
-	repeat             int // how often to send the command; negative means forever
+	hasDatabase        bool // otherwise the client stays in the database in which its user starts
+	repeat             int  // how often to send the command; negative means forever
 	interval           time.Duration
 	timeout            time.Duration // connect timeout; 0 means none
 	raw, quoted        bool          // output format; if neither is set, output to a terminal is quoted
@@ -119,6 +120,7 @@ func (o *options) set(name, value string) (err error) {
 		return o.parseURI(value)
 	case "-n":
 		o.database, err = strconv.Atoi(value)
+		o.hasDatabase = true
 	case "-r":
 		o.repeat, err = strconv.Atoi(value)
 	case "-i":
@@ -162,6 +164,7 @@ func (o *options) parseURI(text string) error {
 	}
 	if path := strings.Trim(u.Path, "/"); path != "" {
 		o.database, err = strconv.Atoi(path)
+		o.hasDatabase = true
 	}
 	return err
 }

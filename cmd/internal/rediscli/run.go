@@ -109,7 +109,7 @@ func (c *client) connect(address string) (*conn, error) {
 			_, _ = fmt.Fprintf(c.errOut, "AUTH failed: %s\n", errorOf(reply)) // output errors are ignored
 		}
 	}
-	if c.database != 0 && err == nil {
+	if c.hasDatabase && err == nil {
 		if reply, err = conn.call("SELECT", strconv.Itoa(c.database)); err == nil && errorOf(reply) != "" {
 			_, _ = fmt.Fprintf(c.errOut, "SELECT %d failed: %s\n", c.database, errorOf(reply)) // output errors are ignored
 		}

@@ -169,6 +169,11 @@ func TestOptions(t *testing.T) {
 	if o, err = parse([]string{"-u", "valkeys://there", "ping"}, environ); err != nil || o.password != "valkey" || !o.secure {
 		t.Errorf("%+v %v", o, err)
 	}
+	for line, want := range map[string]bool{"-n 0 ping": true, "-u redis://there/0 ping": true, "-u redis://there/ ping": false} {
+		if o, err = parse(strings.Fields(line), environ); err != nil || o.hasDatabase != want {
+			t.Errorf("%s: %+v %v", line, o, err)
+		}
+	}
 	for _, line := range []string{"--bigkeys", "-p", "-n x ping", "-i -1 ping", "-u http://x ping"} {
 		if _, err := parse(strings.Fields(line), environ); err == nil {
 			t.Errorf("%s is taken", line)

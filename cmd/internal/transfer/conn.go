@@ -28,9 +28,12 @@ type Dialer struct {
 	// Importing puts the connections in importer mode (CLIENT IMPORT-SOURCE), in which commands treat no key as
 	// expired. For an import into the whole server, that must have import-mode enabled.
 	Importing bool
-	location  stageLocation // of the import for which the connections are used
-	deadline  time.Time     // bounds dialing, and becomes conn.deadline; zero means none
-	timeout   time.Duration // replaces replyTimeout, unless it is 0
+	// KeepsDatabase leaves the connections in the database in which the user starts, which then stands for database 0.
+	KeepsDatabase bool
+
+	location stageLocation // of the import for which the connections are used
+	deadline time.Time     // bounds dialing, and becomes conn.deadline; zero means none
+	timeout  time.Duration // replaces replyTimeout, unless it is 0
 }
 
 const (
@@ -123,7 +126,8 @@ func (d *Dialer) dial(address string) (*conn, error) {
 	return c, nil
 }
 
-// logIn authenticates, or sends PING if there is no password. It then enters importer mode if d.Importing is set.
+// logIn authenticates, or sends PING if there is no password. It then selects database 0, and enters importer mode if
+// d.Importing is set.
 func (d *Dialer) logIn(c *conn) (err error) {
 	switch {
 	case d.Password == "":
@@ -137,12 +141,25 @@ func (d *Dialer) logIn(c *conn) (err error) {
 	if err != nil && !errors.As(err, &refused) {
 		return fmt.Errorf("the server does not speak the Redis protocol; does this port require TLS? (%w)", err)
 	}
+	if err == nil && !d.KeepsDatabase {
+		err = c.leaveStartDatabase()
+	}
 	switch {
 	case err != nil || !d.Importing:
 	case d.location.claimed:
 		_, err = c.callStrings("CLIENT", "IMPORT-SOURCE", "DATABASES")
 	default:
 		err = c.enterImporterMode()
+	}
+	return err
+}
+
+// leaveStartDatabase selects database 0, because Larder may start a user in another. It ignores a permanent refusal: the server may
+// lack SELECT, and the user may need only other databases.
+func (c *conn) leaveStartDatabase() error {
+	_, err := c.callStrings("SELECT", "0")
+	if refused, ok := errors.AsType[ServerError](err); ok && classifyError(refused) == classPermanent {
+		return nil
 	}
 	return err
 }

@@ -101,6 +101,18 @@ func wantKeys(t *testing.T, s *lardertest.Server, want string) {
 	}
 }
 
+func TestImportIgnoresTheUsersStartDatabase(t *testing.T) {
+	t.Parallel()
+	s := lardertest.Start(t)
+	s.Do("ACL", "SETUSER", "grown", "on", "nopass", "~*", "+@all", "db=3")
+	s.Do("ACL", "SETUSER", "grown", "alldbs")
+	aof := write(t, t.TempDir(), "log.aof", log("SET a 1", "SELECT 3", "SET b 1"))
+	if _, err := (Import{Path: aof, To: s.Addr(), Existing: Refuse, Dialer: Dialer{User: "grown", Password: "any"}}).Run(); err != nil {
+		t.Fatal(err)
+	}
+	wantKeys(t, s, "0:a 3:b")
+}
+
 func TestFilesByDatabase(t *testing.T) {
 	t.Parallel()
 	s, dir := lardertest.Start(t), t.TempDir()
@@ -415,7 +427,7 @@ func TestSettingsAreConfinedOnASharedTarget(t *testing.T) {
 	}
 	wantWarnings(t, copied.Warnings, "the default user was not copied")
 	in(s, 2, "SET", "k", "imported")
-	c, err := (&Dialer{User: "app", Password: "any"}).dial(s.Addr())
+	c, err := (&Dialer{User: "app", Password: "any", KeepsDatabase: true}).dial(s.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}

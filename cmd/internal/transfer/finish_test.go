@@ -19,8 +19,8 @@ func TestUnresponsiveMasterDoesNotBlockPauseOfOthers(t *testing.T) {
 	var pauseErr, unpauseErr error
 	for limit := 100 * time.Millisecond; limit < time.Minute; limit *= 2 {
 		hung = startMock(t, func(command string) string {
-			if command == "PING" {
-				return "+PONG\r\n"
+			if command == "PING" || command == "SELECT 0" {
+				return "+OK\r\n"
 			}
 			return ""
 		})
@@ -39,7 +39,7 @@ func TestUnresponsiveMasterDoesNotBlockPauseOfOthers(t *testing.T) {
 		t.Errorf("unpause: got %v, want a timeout", unpauseErr)
 	}
 	for _, m := range []*mock{hung, healthy} {
-		for _, want := range []string{"PING", "CLIENT PAUSE 60000 WRITE", "CLIENT UNPAUSE"} {
+		for _, want := range []string{"PING", "SELECT 0", "CLIENT PAUSE 60000 WRITE", "CLIENT UNPAUSE"} {
 			if got := <-m.heard; got != want {
 				t.Errorf("the master received %q, want %q", got, want)
 			}

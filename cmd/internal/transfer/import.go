@@ -289,8 +289,8 @@ func (m *importer) checkLibraries() error {
 	return nil
 }
 
-// checkFirstDatabase fails if the file has keys for database 0, but the user may not use it. Connections do not select that
-// database at first, so the keys would end up in the one in which the user starts.
+// checkFirstDatabase fails if the file has keys for database 0, but the user may not use it. New connections ignore that
+// refusal, so the keys would end up in the one in which the user starts.
 func (m *importer) checkFirstDatabase() error {
 	if m.survey.databases[0] == 0 {
 		return nil

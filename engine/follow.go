@@ -122,7 +122,7 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 		h, rest, err := DecodeHeader(x.Data)
 		e.running.begin(index, rest, nil)
 		if err == nil && !locked {
-			err = e.warmFor(e.stampOf(h), rest, nil)
+			err = e.prepare(e.stampOf(h), rest, nil)
 		}
 		if err == nil {
 			lock()

@@ -249,6 +249,88 @@ func TestSweepCorrectsCounters(t *testing.T) {
 	wantSameSlot(t, s, model)
 }
 
+// Whether a counter of 0 hides the nodes of an intact key differs between replicas, so it must not affect a write.
+func TestWritesIgnoreALowCounter(t *testing.T) {
+	roots := hollowRoots(t)
+	for _, line := range []string{"RPUSH {h}intact-list x", "LTRIM {h}intact-list 30 31", "COPY {h}intact-list {h}to"} {
+		t.Run(line, func(t *testing.T) {
+			model := newImportedShard(t, nil)
+			model.write("DEL", "{h}intact-set")
+			args := byteArgs(strings.Fields(line)...)
+			want, _ := model.runUntilAccepted(args)
+			for _, restarts := range []bool{false, true} {
+				s := newImportedShard(t, roots)
+				s.write("DEL", "{h}intact-set")
+				s.write("DEL", "{h}list") // as large as the intact one
+				s.commit()
+				if restarts {
+					s.reopen()
+				}
+				if got := s.tally().Nodes; got != 0 {
+					t.Fatalf("the counter is %d, want 0", got)
+				}
+				if got, refusals := s.runUntilAccepted(args); got != want || refusals > 0 {
+					t.Errorf("restart %t: got %q after %d refusals, want %q at once", restarts, got, refusals, want)
+				}
+				s.runUntilAccepted(byteArgs("SADD", "{h}set", "x")) // a redo repeats the write
+				s.write("DEL", "{h}set")
+				s.sweep()
+				wantSameSlot(t, s, model)
+			}
+		})
+	}
+}
+
+// A string would read its hidden pieces as zeros.
+func TestLowCounterHidesNoPieces(t *testing.T) {
+	s := newImportedShard(t, hollowRoots(t))
+	s.addLarge("{h}intact-string")
+	for _, key := range []string{"{h}intact-set", "{h}intact-list", "{h}string"} {
+		s.write("DEL", key)
+	}
+	s.commit()
+	s.reopen()
+	if got := s.tally().Nodes; got != 0 {
+		t.Fatalf("the counter is %d, want 0", got)
+	}
+	s.write("SETRANGE", "{h}intact-string", fmt.Sprint(2<<20+1), "x")
+	s.sweep()
+	s.want("$vxv", "GETRANGE", "{h}intact-string", fmt.Sprint(2<<20), fmt.Sprint(2<<20+2))
+}
+
+func TestStandbyRemovesHollowKeys(t *testing.T) {
+	source, standby := newImportedShard(t, hollowRoots(t)), newShard(t, "standby")
+	defer func() { standby.close() }()
+	standby.keepLog()
+	apply := func(b *Batch) {
+		t.Helper()
+		standby.log = append(standby.log, slices.Clone(b.Seal(Header{Clock: 1_000_000})))
+		standby.index = uint64(len(standby.log))
+		if err := standby.Apply(standby.index, 1, standby.log[standby.index-1], nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var position uint64
+	catchUp := func() {
+		t.Helper()
+		for ; position < uint64(len(source.log)); position++ {
+			entries := []Foreign{{position + 1, 1, source.log[position]}}
+			apply(Follow(position, entries, &keyspace.Followed{Cluster: "source", Index: position + 1, Term: 1}))
+		}
+	}
+	apply(Follow(0, nil, &keyspace.Followed{Cluster: "source"}))
+	catchUp()
+	for _, line := range []string{"HDEL {h}hash f", "SORT {h}list BY {h}weight* STORE {h}to", "SMOVE {h}set {h}intact-set x", "ZADD {h}zset 1 x", "XTRIM {h}stream MAXLEN 1"} {
+		standby.commit()
+		standby.chill()
+		source.runUntilAccepted(byteArgs(strings.Fields(line)...))
+		catchUp()
+	}
+	if got, want := standby.tally(), source.tally(); got != want {
+		t.Errorf("the standby has the counters %+v, want %+v", got, want)
+	}
+}
+
 func TestReadOfHollowKeyFailsAlone(t *testing.T) {
 	s := newImportedShard(t, hollowRoots(t))
 	args := byteArgs("HGETALL", "{h}hash")

@@ -389,6 +389,12 @@ func (f *Front) SetComplete(sp *Space, n uint16) { f.setComplete(sp, sp.slotFor(
 // SetIncomplete makes lookups in slot n read the store.
 func (f *Front) SetIncomplete(sp *Space, n uint16) { f.setComplete(sp, sp.slotFor(n), false) }
 
+// AssumeStored makes removals in slot n leave tombstones until the next checkpoint, even if the last one has counted no keys there.
+func (f *Front) AssumeStored(sp *Space, n uint16) {
+	s := sp.slotFor(n)
+	s.stored = max(s.stored, 1)
+}
+
 // Recount replaces a counter of live keys that was too low, and may have wrapped around.
 func (f *Front) Recount(sp *Space, n uint16, count uint32) {
 	s, sum := sp.slotFor(n), int64(0)

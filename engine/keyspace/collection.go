@@ -385,7 +385,7 @@ const maxReadingNodes = 256
 
 // findNode looks up a node and makes it resident. live reports whether the node exists.
 func (h *collectionHome) findNode(id uint32) (l *front.Loc, node []byte, live bool) {
-	l = h.locate(id)
+	l = h.locateExisting(id)
 	if !l.Known() && !h.tx.fetchEntry(l) {
 		return l, nil, false
 	}
@@ -402,7 +402,7 @@ func (h *collectionHome) locate(id uint32) *front.Loc {
 // readNode is like findNode for read-only access. If the front is full, the node does not become resident.
 func (h *collectionHome) readNode(id uint32) (l *front.Loc, node []byte, live bool) {
 	tx := h.tx
-	switch l = h.locate(id); {
+	switch l = h.locateExisting(id); {
 	case l.Known():
 	case !l.Final() && tx.source == fromBlocking && tx.ks.frontFull():
 		node, err := tx.readNodeBypassing(l)
@@ -550,7 +550,7 @@ func (h *collectionHome) HasNode(id uint32) bool {
 		return node != nil
 	}
 	h.tx.safePoint()
-	l := h.locate(id)
+	l := h.locateExisting(id)
 	if h.tx.isKnownHole(l) {
 		return false
 	}
@@ -570,8 +570,12 @@ func (h *collectionHome) RemoveUnreadNode(id uint32) (size int) {
 	h.tx.safePoint()
 	h.chargeVisit(effortOfNode)
 	h.endNode(id)
-	f, l := h.tx.ks.front, *h.locate(id)
+	f, l := h.tx.ks.front, *h.locateExisting(id)
 	live := h.placement.nodes.SlotLen(h.placement.slot) > 0
+	if h.tx.ks.HasImported() { // the counter may be too low, so the store may have the node although it counts none
+		live = true
+		f.AssumeStored(h.placement.nodes, h.placement.slot)
+	}
 	if l.Known() {
 		var node []byte
 		node, live = f.Value(&l)

@@ -55,6 +55,17 @@ func (h *collectionHome) missingNodeError() error {
 	return &MissingNodeError{Key: key, IsLogged: h.tx.mode == Writing}
 }
 
+// locateExisting is locate for a node that may exist already. Whether a counter of 0 hides it depends on a replica's checkpoints and
+// restarts. So the commands of an entry consult the store before they take a node for absent, and have the same results everywhere.
+func (h *collectionHome) locateExisting(id uint32) *front.Loc {
+	l := h.locate(id)
+	if l.Known() || !l.Final() || h.tx.source != fromBlocking || !h.tx.ks.HasImported() {
+		return l
+	}
+	h.tx.ks.front.SetIncomplete(h.placement.nodes, h.placement.slot)
+	return h.locate(id)
+}
+
 // HasImported reports whether the shard has ever been the target of a migration. It needs no lock.
 func (ks *Keyspace) HasImported() bool { return ks.hasImported.Load() }
 

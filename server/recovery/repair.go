@@ -281,30 +281,75 @@ func (r *repairJob) rebuild(ctx context.Context, group uint32, e *engine.Engine)
 
 // salvage fills the empty engine repaired from a damaged one. It reports whether that has replayed the log.
 func (r *repairJob) salvage(ctx context.Context, group uint32, s *keyspace.Salvage, damaged, repaired *engine.Engine) (replayed bool, err error) {
-	to, err := repaired.Store().NewReplacement()
+	r.printLosses(group, s)
+	if !s.LacksNodes() {
+		complete, err := r.completeFromBackup(ctx, group, s, damaged, repaired)
+		if err != nil {
+			return false, err
+		}
+		if !complete {
+			return r.dropLost(ctx, group, s, repaired)
+		}
+		r.say("%s: repaired; no write is lost", groupName(group))
+		return false, nil
+	}
+	if len(s.Losses()) == 0 {
+		return r.dropLost(ctx, group, s, repaired)
+	}
+	// A backup supplies only the records that are unreadable, so its result needs a salvage of its own.
+	err = r.node.WithScratchEngine("readable", group, restoreFrontBytes, func(readable *engine.Engine) (_ bool, err error) {
+		complete, err := r.completeFromBackup(ctx, group, s, damaged, readable)
+		if err != nil {
+			return false, err
+		}
+		if !complete {
+			replayed, err = r.dropLost(ctx, group, s, repaired)
+			return false, err
+		}
+		r.say("%s: the backup has all unreadable records; only keys that are named again below are lost", groupName(group))
+		rest, err := readable.Keys().NewSalvage()
+		if err != nil {
+			return false, err
+		}
+		if len(rest.Losses()) > 0 {
+			return false, errors.Join(rest.Losses()[0].Cause, rest.Close())
+		}
+		replayed, err = r.salvage(ctx, group, rest, readable, repaired)
+		return false, errors.Join(err, rest.Close())
+	})
+	return replayed, err
+}
+
+// completeFromBackup fills the empty engine e with the damaged checkpoint, if a backup has its unreadable records.
+func (r *repairJob) completeFromBackup(ctx context.Context, group uint32, s *keyspace.Salvage, damaged, e *engine.Engine) (complete bool, err error) {
+	to, err := e.Store().NewReplacement()
 	if err != nil {
 		return false, err
 	}
 	defer func() { err = errors.Join(err, to.Abort()) }()
-	r.printLosses(group, s)
-	complete := false
-	if !s.LacksNodes() { // a backup supplies only records that are unreadable
-		err = r.node.WithScratchEngine("backup", group, restoreFrontBytes, func(earlier *engine.Engine) (_ bool, err error) {
-			complete, err = r.useBackup(ctx, group, s, damaged, earlier, to)
-			return false, err
-		})
-	}
-	switch {
-	case err != nil:
+	err = r.node.WithScratchEngine("backup", group, restoreFrontBytes, func(earlier *engine.Engine) (_ bool, err error) {
+		complete, err = r.useBackup(ctx, group, s, damaged, earlier, to)
 		return false, err
-	case complete:
-		r.say("%s: repaired; no write is lost", groupName(group))
-		return false, repaired.Install(ctx, to)
+	})
+	if err != nil || !complete {
+		return false, err
+	}
+	return true, e.Install(ctx, to)
+}
+
+// dropLost is salvage without the lost keys, if the options allow that.
+func (r *repairJob) dropLost(ctx context.Context, group uint32, s *keyspace.Salvage, repaired *engine.Engine) (replayed bool, err error) {
+	switch {
 	case group == metadata.MetaGroup:
 		return false, fmt.Errorf("the cluster metadata is lost; %s", raftfsm.ReplaceDataDirectory)
 	case !r.DropLost && (len(s.Lost()) > 0 || !r.AcceptOlder):
 		return false, ErrDataLost
 	}
+	to, err := repaired.Store().NewReplacement()
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, to.Abort()) }()
 	if err := s.WriteRest(to); err != nil {
 		return false, err
 	}

@@ -51,7 +51,7 @@ func (s *session) apply(ctx context.Context, b batch) error {
 		s.status.deletions.Add(float64(len(groups[i])))
 		if rule := &s.Rules[i]; work.hasColon && !rule.hasWarnedOfColon {
 			rule.hasWarnedOfColon = true
-			s.Log.Warn("a column has a value with a colon, whose key a purge would leave stale: write the column as {name...}, "+
+			s.Log.Warn("a column has a value with a colon, whose key a purge would leave stale: write the column as {name:text}, "+
 				"and keep other data out of the prefix", "rule", rule)
 		}
 		if work.truncated {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -357,11 +358,8 @@ func (r *ruleTables) exampleKey() string {
 	return r.rule.key(values)
 }
 
-// placeholders has the shape of the values of each output function that a template may use.
-var placeholders = map[string]string{
-	"int2out": keyshape.Int, "int4out": keyshape.Int, "int8out": keyshape.Int, "uuid_out": keyshape.UUID,
-	"textout": keyshape.Word, "varcharout": keyshape.Word, "enum_out": keyshape.Word,
-}
+// placeholders has the shape of the values of each output function that gives more than arbitrary text.
+var placeholders = map[string]string{"int2out": keyshape.Int, "int4out": keyshape.Int, "int8out": keyshape.Int, "uuid_out": keyshape.UUID}
 
 // learnPlaceholders updates the placeholders of the rule. A column that no table has, as during a migration, keeps its last one.
 func (r *ruleTables) learnPlaceholders() {
@@ -386,14 +384,24 @@ func (r *ruleTables) learnPlaceholders() {
 // shape describes the keys that the rule can give. A column whose type is unknown may be any text.
 func (r *Rule) shape() string {
 	shape := keyshape.Literal(r.prefix())
-	for i, name := range r.columns {
-		placeholder := r.placeholders[name]
-		if placeholder == "" || placeholder == keyshape.Word && r.spansColons[i] {
-			placeholder = keyshape.Text
-		}
-		shape += placeholder + keyshape.Literal(r.literals[i+1])
+	for i := range r.columns {
+		shape += cmp.Or(r.placeholder(i), keyshape.Text) + keyshape.Literal(r.literals[i+1])
 	}
 	return shape
+}
+
+// placeholder returns the shape of a column's values, or "" if neither its type nor the template gives one.
+func (r *Rule) placeholder(column int) string {
+	if known := r.placeholders[r.columns[column]]; known != "" && known != keyshape.Text {
+		return known
+	}
+	return r.textShapes[column]
+}
+
+// mayPurgeLongerKeys reports whether the template has colons and ends in arbitrary text, without saying so.
+func (r *Rule) mayPurgeLongerKeys() bool {
+	last := len(r.columns) - 1
+	return last >= 0 && r.literals[last+1] == "" && r.placeholder(last) == "" && strings.Contains(strings.Join(r.literals, ""), ":")
 }
 
 // shapesOf returns the shapes of the rules that have made requests.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jackc/pglogrepl"
+	"github.com/larder-db/larder/internal/keyshape"
 )
 
 // A batch is full at either of these sizes. One change may exceed them.
@@ -207,7 +208,7 @@ func (d *decoder) addKey(b *batch, x binding, tuple, old *pglogrepl.TupleData) (
 			return false
 		}
 		d.key = append(append(d.key, value.Data...), x.rule.literals[n+1]...)
-		hasColon = hasColon || !x.rule.spansColons[n] && bytes.IndexByte(value.Data, ':') >= 0
+		hasColon = hasColon || x.rule.textShapes[n] == keyshape.Word && bytes.IndexByte(value.Data, ':') >= 0
 		if d.convert {
 			d.values, convert = append(d.values, value.Data), convert || !isASCII(value.Data)
 		}

@@ -103,6 +103,10 @@ func (s *session) logRules() {
 		if doubt := r.rule.doubt(); doubt != "" {
 			s.Log.Warn("check that the application's keys look like the example: "+doubt, "rule", r.rule, "example", r.exampleKey())
 		}
+		if r.rule.mayPurgeLongerKeys() {
+			s.Log.Warn("a purge also deletes longer keys, because the last column may have colons: write it as {name:word} if it has none, "+
+				"or as {name:text} if no other data has the prefix", "rule", r.rule, "example", r.exampleKey()+":other")
+		}
 	}
 }
 

@@ -16,8 +16,10 @@ import (
 	"time"
 )
 
-func TestPurgeSparesLongerKeys(t *testing.T) {
-	for template, want := range map[string]string{"user:{name}": "user:{word}", "page:{name...}": "page:{text}", "page/{name}": "page/{text}"} {
+func TestPurgeCoversColonsUnlessTheRuleExcludesThem(t *testing.T) {
+	for template, want := range map[string]string{
+		"page:{name}": "page:{text}", "user:{name:word}": "user:{word}", "page:{name:text}": "page:{text}", "page/{name}": "page/{text}",
+	} {
 		r, err := ParseRule("t=" + template)
 		if err != nil {
 			t.Fatal(err)
@@ -26,6 +28,9 @@ func TestPurgeSparesLongerKeys(t *testing.T) {
 		tables.learnPlaceholders()
 		if got := r.shape(); got != want {
 			t.Errorf("%s has the shape %s, want %s", template, got, want)
+		}
+		if got, want := r.mayPurgeLongerKeys(), template == "page:{name}"; got != want {
+			t.Errorf("%s: the warning is %t, want %t", template, got, want)
 		}
 	}
 }

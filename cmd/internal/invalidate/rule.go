@@ -4,9 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/larder-db/larder/internal/keyshape"
 )
 
 // maxKeyBytes limits the length of a key that is built from a row. The prefix is purged instead of a longer one.
@@ -20,16 +21,18 @@ type Rule struct {
 	// A key is literals[0] + the value of columns[0] + literals[1] + …, so there is one more literal than columns.
 	literals []string
 	columns  []string
-	// spansColons has for each column whether a purge also covers values with colons. Those cannot be told from longer keys.
-	spansColons []bool
-	index       int // among the rules of a Follower
+	// textShapes has for each column what a purge covers if it has text: keyshape.Word, keyshape.Text, or "" if the template does not
+	// say. That counts as Text, although a value with colons cannot be told from a longer key.
+	textShapes []string
+	index      int // among the rules of a Follower
 	// placeholders has the last known shape of each column's values. Only the goroutine of the current session uses it.
 	placeholders     map[string]string
 	hasWarnedOfColon bool // likewise
 }
 
-// ParseRule parses TABLE=TEMPLATE. In the template, {name} is the value of a column, and {name...} one that may have
-// colons. {{ and }} are literal braces, and {=} is a literal =. White space around the table and the template is ignored.
+// ParseRule parses TABLE=TEMPLATE. In the template, {name} is the value of a column, {name:word} one without colons, and
+// {name:text} one that may have some. {{ and }} are literal braces, and {=} is a literal =.
+// White space around the table and the template is ignored.
 func ParseRule(text string) (Rule, error) {
 	table, template := cutTable(text)
 	r := Rule{table: strings.TrimFunc(table, isBlank), template: strings.TrimFunc(template, isBlank), typed: template}
@@ -75,12 +78,12 @@ func (r *Rule) parseTemplate() error {
 			literal, rest = append(literal, '='), rest[3:]
 		case rest[0] == '{':
 			column, after, closed := strings.Cut(rest[1:], "}")
-			column, spansColons := strings.CutSuffix(column, "...")
+			column, textShape := cutTextShape(column)
 			if !closed || column == "" || strings.Contains(column, "{") {
 				return errors.New("{ must be followed by a column name and }; write {{ for a literal brace")
 			}
 			r.literals, r.columns = append(r.literals, string(literal)), append(r.columns, column)
-			r.spansColons = append(r.spansColons, spansColons)
+			r.textShapes = append(r.textShapes, textShape)
 			literal, rest = nil, after
 		case rest[0] == '}':
 			return errors.New("} has no matching {; write }} for a literal brace")
@@ -89,9 +92,6 @@ func (r *Rule) parseTemplate() error {
 		}
 	}
 	r.literals = append(r.literals, string(literal))
-	if !strings.Contains(strings.Join(r.literals, ""), ":") { // colons separate nothing in these keys
-		r.spansColons = slices.Repeat([]bool{true}, len(r.columns))
-	}
 	switch prefix := r.prefix(); {
 	case prefix == "":
 		return errors.New("the template must start with a literal prefix, such as user:, to which its purges are confined")
@@ -111,6 +111,17 @@ func (r *Rule) key(values []string) string {
 		key += values[i] + literal
 	}
 	return key
+}
+
+// cutTextShape splits the contents of a pair of braces into the column's name and its element of Rule.textShapes.
+func cutTextShape(text string) (column, shape string) {
+	if column, ok := strings.CutSuffix(text, ":word"); ok {
+		return column, keyshape.Word
+	}
+	if column, ok := strings.CutSuffix(text, ":text"); ok {
+		return column, keyshape.Text
+	}
+	return text, ""
 }
 
 // embeddedRule matches a separator, and the table of a rule that may follow it.

@@ -31,6 +31,8 @@ type MemberState struct {
 	WasCalled bool `json:"was_called,omitempty"`
 	// ImportedFiles has the versions of the files of Redis that the node has imported at its first start.
 	ImportedFiles []string `json:"imported_files,omitempty"`
+	// NamesExports is set if the node has created its cluster with a release whose exports name their cluster.
+	NamesExports bool `json:"names_exports,omitempty"`
 	// Peers are the cluster addresses of the other nodes, as of version PeersVersion of the metadata.
 	Peers        map[metadata.NodeID]string `json:"peers,omitempty"`
 	PeersVersion uint64                     `json:"peers_version,omitempty"`

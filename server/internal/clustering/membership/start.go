@@ -110,7 +110,8 @@ func (m *Member) loadDirectory(v *config.Values, alone bool) (err error) {
 // describeDatabase returns the argument of startup.RedisFiles.Age. The identity is saved when a cluster is created, and after its
 // import. In a copy of the directory, the times of the files mean nothing.
 func (m *Member) describeDatabase(v *config.Values) startup.Database {
-	db := startup.Database{Cluster: m.ID.Cluster, Imported: m.state.Load().ImportedFiles}
+	state := m.state.Load()
+	db := startup.Database{Cluster: m.ID.Cluster, Imported: state.ImportedFiles, NamesExports: state.NamesExports}
 	if info, err := os.Stat(filepath.Join(v.Dir, datadir.IdentityFile)); err == nil && !m.node.IsCopy() {
 		db.Created = info.ModTime()
 	}
@@ -224,7 +225,7 @@ func (m *Member) decide() (startup.Step, error) {
 			err, m.start.files.ClusterPeer, m.config.Load().RedisFiles.ClusterConfig)
 	case errors.Is(err, startup.ErrFilesInaccessible):
 		err = fmt.Errorf("%w (%w)", err, m.start.files.Err)
-	case errors.Is(err, startup.ErrFilesBesideData):
+	case errors.Is(err, startup.ErrFilesBesideData), errors.Is(err, startup.ErrFilesMayBeOwn):
 		err = fmt.Errorf("%w (%s)", err, m.start.files.Names())
 	case err != nil && m.start.detail != "":
 		err = fmt.Errorf("%w (%s)", err, m.start.detail)
@@ -243,9 +244,10 @@ func (m *Member) elect(ctx context.Context, v *config.Values) (startup.Answer, e
 // found generates the ID and hash seed of a new cluster, and persists this node as its founder.
 func (m *Member) found(v *config.Values) error {
 	m.ID.Cluster, m.ID.Seed, m.ID.Founder, m.ID.Backs = datadir.RandomHex(), rand.Uint64(), true, ""
-	if m.start.facts.Elected == startup.Yes && v.Cluster.Expect > 1 {
-		m.updateState(func(s *datadir.MemberState) { s.WasElected = true })
-	}
+	m.updateState(func(s *datadir.MemberState) {
+		s.NamesExports = true
+		s.WasElected = s.WasElected || m.start.facts.Elected == startup.Yes && v.Cluster.Expect > 1
+	})
 	if err := m.ID.Save(v.Dir); err != nil {
 		return err
 	}

@@ -68,8 +68,10 @@ type Age uint8
 const (
 	// MayBeNewer means that the files may have data that the node has never seen.
 	MayBeNewer Age = iota
-	// OlderIfUsed means that the files precede the database, or are an export that does not name its cluster. They are outdated
-	// unless the database is Unused.
+	// MayBeOwn means that the files are an export that names no cluster, and that the database has been able to write such exports.
+	// If it is Unused, they may be meant for an import, or have the jobs of a queue that has been drained since.
+	MayBeOwn
+	// OlderIfUsed means that the files precede the database. They are outdated unless that is Unused.
 	OlderIfUsed
 	// Older means that the node has imported these very files, or that its own cluster has exported them.
 	Older
@@ -219,6 +221,8 @@ var (
 	ErrFilesBesideData = errors.New("the data directory has a database of Larder, and files of Redis that may be newer. " +
 		"To serve Redis's data, stop Redis, move its files to an empty directory, and start with that as dir. " +
 		"To serve Larder's data, move them away")
+	ErrFilesMayBeOwn = errors.New("the data directory has an empty database of Larder, and an export that may be an earlier state of it. " +
+		"To serve the export, move it to an empty directory, and start with that as dir. To keep the database empty, move it away")
 )
 
 // Decide returns the next step of a starting node. The error is set if and only if the step is Exit.
@@ -348,6 +352,8 @@ func decideAlone(f Facts) (Step, error) {
 		return Exit, ErrFilesInaccessible
 	case f.Files != NoFiles && !imports && f.FilesAge == MayBeNewer:
 		return Exit, ErrFilesBesideData
+	case imports && f.FilesAge == MayBeOwn && f.Directory != Provisional:
+		return Exit, ErrFilesMayBeOwn
 	}
 	if imports {
 		if err := checkImport(f); err != nil {

@@ -76,7 +76,7 @@ func allFacts() []Facts {
 	all = slices.DeleteFunc(all, func(f Facts) bool { return f.NamesItself && (f.Joins || f.Expect > 0 || !f.HasClusterPort) })
 	all = vary(all, func(f *Facts) *bool { return &f.Restores }, false, true)
 	all = vary(all, func(f *Facts) *bool { return &f.BacksUp }, false, true)
-	all = vary(all, func(f *Facts) *Age { return &f.FilesAge }, MayBeNewer, OlderIfUsed, Older)
+	all = vary(all, func(f *Facts) *Age { return &f.FilesAge }, MayBeNewer, MayBeOwn, OlderIfUsed, Older)
 	all = vary(all, func(f *Facts) *bool { return &f.InRedisCluster }, false, true)
 	all = slices.DeleteFunc(all, func(f Facts) bool { return f.FilesAge != MayBeNewer && (f.Files != Loadable || f.InRedisCluster) })
 	return vary(all, func(f *Facts) *bool { return &f.ShardsNeedClusterMode }, false, true)
@@ -125,6 +125,8 @@ func violation(f Facts, w world, steps []Step) string {
 		return "a node that expects others serves without any"
 	case last == Import && (!isUnused || f.Files != Loadable):
 		return "files are imported into data, or without being loadable"
+	case last == Import && keepsAlone && f.Directory == Alone && (f.FilesAge == MayBeOwn || f.FilesAge == Older):
+		return "a database may import its own export"
 	case f.InRedisCluster && (last == Import || serves && founds && !f.Joins && !f.Restores):
 		return "a node serves in place of one node of a Redis Cluster"
 	case last == Continue && keepsAlone && f.Files != NoFiles && f.FilesAge == MayBeNewer:
@@ -160,30 +162,33 @@ func TestCommonStarts(t *testing.T) {
 		steps []Step
 		err   error
 	}{
-		"first start":        {steps: []Step{Found, Continue}},
-		"single node":        {facts: Facts{Directory: Alone, HasClusterPort: true, BacksUp: true}, steps: []Step{Continue}},
-		"Redis's volume":     {facts: Facts{Files: Loadable}, steps: []Step{Found, Import}},
-		"files added later":  {Facts{Directory: Alone, Files: Loadable}, world{contents: Unused}, []Step{Inspect, Import}, nil},
-		"stale files":        {Facts{Directory: Alone, Files: Loadable, FilesAge: Older}, world{contents: Emptied}, []Step{Inspect, Continue}, nil},
-		"drained queue":      {Facts{Directory: Alone, Files: Loadable, FilesAge: Older}, world{contents: Unused}, []Step{Inspect, Continue}, nil},
-		"export of 0.14.0":   {Facts{Directory: Alone, Files: Loadable, FilesAge: OlderIfUsed}, world{contents: Unused}, []Step{Inspect, Import}, nil},
-		"left by 0.14.0":     {Facts{Directory: Alone, Files: Loadable, FilesAge: OlderIfUsed}, world{contents: HasData}, []Step{Inspect, Continue}, nil},
-		"another user's AOF": {Facts{Files: Inaccessible}, world{}, []Step{Exit}, ErrFilesInaccessible},
-		"export at first":    {facts: Facts{Files: Loadable, FilesAge: Older}, steps: []Step{Found, Import}},
-		"second move":        {Facts{Directory: Alone, Files: Loadable}, world{contents: HasData}, []Step{Inspect, Exit}, ErrFilesBesideData},
-		"Redis Cluster":      {Facts{InRedisCluster: true}, world{}, []Step{Exit}, ErrFilesOfCluster},
-		"left by a cluster":  {facts: Facts{Directory: Alone, InRedisCluster: true}, steps: []Step{Continue}},
-		"interrupted import": {Facts{Directory: Provisional, Files: Loadable}, world{contents: HasData}, []Step{Inspect, Discard, Found, Import}, nil},
-		"missing volume":     {Facts{BacksUp: true}, world{backups: HasBackups}, []Step{ListBackups, Exit}, ErrHasBackups},
-		"first node":         {Facts{HasClusterPort: true}, world{called: No}, []Step{Listen, Found, Continue}, nil},
-		"its new disk":       {Facts{HasClusterPort: true, BacksUp: true}, world{called: Yes}, []Step{Listen, Join}, nil},
-		"its late network":   {Facts{HasClusterPort: true, NamesItself: true}, world{called: No}, []Step{Listen, Listen}, nil},
-		"started by package": {together(Alone, NoFiles), world{contents: Unused, elected: No}, []Step{Inspect, Discard, Elect, Join}, nil},
-		"growing":            {together(Alone, NoFiles), world{contents: HasData, peers: SomeNew}, []Step{Inspect, AskPeers, Continue}, nil},
-		"growing alone":      {together(Alone, NoFiles), world{contents: HasData, peers: Silent}, []Step{Inspect, AskPeers, waits}, nil},
-		"two databases":      {together(Alone, NoFiles), world{contents: HasData, peers: OtherCluster}, []Step{Inspect, AskPeers, Exit}, ErrSeparate},
-		"elected":            {together(Empty, NoFiles), world{elected: Yes}, []Step{Elect, Found, Continue}, nil},
-		"import for all":     {together(Empty, Loadable), world{peers: AllNew}, []Step{Found, AskPeers, Import}, nil},
+		"first start":         {steps: []Step{Found, Continue}},
+		"single node":         {facts: Facts{Directory: Alone, HasClusterPort: true, BacksUp: true}, steps: []Step{Continue}},
+		"Redis's volume":      {facts: Facts{Files: Loadable}, steps: []Step{Found, Import}},
+		"files added later":   {Facts{Directory: Alone, Files: Loadable}, world{contents: Unused}, []Step{Inspect, Import}, nil},
+		"stale files":         {Facts{Directory: Alone, Files: Loadable, FilesAge: Older}, world{contents: Emptied}, []Step{Inspect, Continue}, nil},
+		"drained queue":       {Facts{Directory: Alone, Files: Loadable, FilesAge: Older}, world{contents: Unused}, []Step{Inspect, Continue}, nil},
+		"export of 0.14.0":    {Facts{Directory: Alone, Files: Loadable, FilesAge: MayBeOwn}, world{contents: Unused}, []Step{Inspect, Exit}, ErrFilesMayBeOwn},
+		"the same with data":  {Facts{Directory: Alone, Files: Loadable, FilesAge: MayBeOwn}, world{contents: HasData}, []Step{Inspect, Continue}, nil},
+		"the same at first":   {facts: Facts{Files: Loadable, FilesAge: MayBeOwn}, steps: []Step{Found, Import}},
+		"crash before import": {Facts{Directory: Alone, Files: Loadable, FilesAge: OlderIfUsed}, world{contents: Unused}, []Step{Inspect, Import}, nil},
+		"left by 0.14.0":      {Facts{Directory: Alone, Files: Loadable, FilesAge: OlderIfUsed}, world{contents: HasData}, []Step{Inspect, Continue}, nil},
+		"another user's AOF":  {Facts{Files: Inaccessible}, world{}, []Step{Exit}, ErrFilesInaccessible},
+		"export at first":     {facts: Facts{Files: Loadable, FilesAge: Older}, steps: []Step{Found, Import}},
+		"second move":         {Facts{Directory: Alone, Files: Loadable}, world{contents: HasData}, []Step{Inspect, Exit}, ErrFilesBesideData},
+		"Redis Cluster":       {Facts{InRedisCluster: true}, world{}, []Step{Exit}, ErrFilesOfCluster},
+		"left by a cluster":   {facts: Facts{Directory: Alone, InRedisCluster: true}, steps: []Step{Continue}},
+		"interrupted import":  {Facts{Directory: Provisional, Files: Loadable}, world{contents: HasData}, []Step{Inspect, Discard, Found, Import}, nil},
+		"missing volume":      {Facts{BacksUp: true}, world{backups: HasBackups}, []Step{ListBackups, Exit}, ErrHasBackups},
+		"first node":          {Facts{HasClusterPort: true}, world{called: No}, []Step{Listen, Found, Continue}, nil},
+		"its new disk":        {Facts{HasClusterPort: true, BacksUp: true}, world{called: Yes}, []Step{Listen, Join}, nil},
+		"its late network":    {Facts{HasClusterPort: true, NamesItself: true}, world{called: No}, []Step{Listen, Listen}, nil},
+		"started by package":  {together(Alone, NoFiles), world{contents: Unused, elected: No}, []Step{Inspect, Discard, Elect, Join}, nil},
+		"growing":             {together(Alone, NoFiles), world{contents: HasData, peers: SomeNew}, []Step{Inspect, AskPeers, Continue}, nil},
+		"growing alone":       {together(Alone, NoFiles), world{contents: HasData, peers: Silent}, []Step{Inspect, AskPeers, waits}, nil},
+		"two databases":       {together(Alone, NoFiles), world{contents: HasData, peers: OtherCluster}, []Step{Inspect, AskPeers, Exit}, ErrSeparate},
+		"elected":             {together(Empty, NoFiles), world{elected: Yes}, []Step{Elect, Found, Continue}, nil},
+		"import for all":      {together(Empty, Loadable), world{peers: AllNew}, []Step{Found, AskPeers, Import}, nil},
 	} {
 		steps, err := start(t, c.facts, c.world)
 		if !slices.Equal(steps, c.steps) || !errors.Is(err, c.err) {

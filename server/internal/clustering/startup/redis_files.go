@@ -118,6 +118,8 @@ type Database struct {
 	Cluster string
 	// Imported is the result of Versions at the node's import. Releases up to 0.14.0 have not recorded it.
 	Imported []string
+	// NamesExports means that every export of the database has named its cluster, unlike those of releases up to 0.14.0.
+	NamesExports bool
 	// Created is a time at which the database existed, or zero.
 	Created time.Time
 }
@@ -129,12 +131,12 @@ func (files RedisFiles) Age(db Database) Age {
 	}
 	age := Older
 	for _, path := range files.regularFiles() {
-		age = min(age, db.ageOf(path))
+		age = min(age, files.ageOf(path, db))
 	}
 	return age
 }
 
-func (db Database) ageOf(path string) Age {
+func (files RedisFiles) ageOf(path string, db Database) Age {
 	if slices.Contains(db.Imported, versionOf(path)) {
 		return Older
 	}
@@ -142,17 +144,22 @@ func (db Database) ageOf(path string) Age {
 	switch {
 	case cluster != "" && cluster == db.Cluster:
 		return Older
-	case isExport && cluster == "", isUnchangedSince(path, db.Created):
+	case isExport && cluster == "" && !db.NamesExports:
+		return MayBeOwn
+	case slices.Contains(files.paths, filepath.Dir(path)) && !isUnchangedSince(filepath.Dir(path), db.Created):
+		return MayBeNewer // moving a directory leaves the times of its files as they are
+	case isUnchangedSince(path, db.Created):
 		return OlderIfUsed
 	}
 	return MayBeNewer
 }
 
 // isUnchangedSince reports whether a file has been neither written nor put in its place since t. Unlike the time of modification,
-// that of the last change of status survives neither mv nor cp -p.
+// that of the last change of status survives neither mv nor cp -p. For a symbolic link, both the link and its target count.
 func isUnchangedSince(path string, t time.Time) bool {
-	var st unix.Stat_t
-	return unix.Stat(path, &st) == nil && time.Unix(st.Ctim.Unix()).Before(t)
+	var link, target unix.Stat_t
+	return unix.Lstat(path, &link) == nil && time.Unix(link.Ctim.Unix()).Before(t) &&
+		unix.Stat(path, &target) == nil && time.Unix(target.Ctim.Unix()).Before(t)
 }
 
 // exporterOf reports whether a file is an RDB file that Larder has written, and returns its rdb.File.Cluster.

@@ -123,7 +123,7 @@ func TestFilesAreOldUntilTheyAreWritten(t *testing.T) {
 }
 
 func TestOnlyAnOwnExportIsKnownToBeOld(t *testing.T) {
-	for cluster, want := range map[string]Age{"own": Older, "other": MayBeNewer, "": OlderIfUsed} {
+	for cluster, want := range map[string]Age{"own": Older, "other": MayBeNewer, "": MayBeOwn} {
 		var export bytes.Buffer
 		w, dir := rdb.NewFileWriter(&export, rdb.FileVersion), t.TempDir()
 		if err := errors.Join(w.Origin("1.0.0", cluster), w.Close(), os.WriteFile(filepath.Join(dir, "dump.rdb"), export.Bytes(), 0o600)); err != nil {
@@ -131,6 +131,39 @@ func TestOnlyAnOwnExportIsKnownToBeOld(t *testing.T) {
 		}
 		if got := findIn(t, dir, "").Age(Database{Cluster: "own"}); got != want {
 			t.Errorf("an export of cluster %q: got the age %d, want %d", cluster, got, want)
+		}
+		if got := findIn(t, dir, "").Age(Database{Cluster: "new", NamesExports: true}); got != MayBeNewer {
+			t.Errorf("an export of cluster %q beside a new database: got the age %d, want %d", cluster, got, MayBeNewer)
+		}
+	}
+}
+
+func TestOldFilesAreNewInTheirPlace(t *testing.T) {
+	for _, c := range []struct {
+		name, file string
+		put        func(from, to string) error
+	}{
+		{"appendonlydir", manifest, os.Rename},
+		{"appendonlydir", manifest, os.Symlink},
+		{"dump.rdb", "dump.rdb", os.Symlink},
+	} {
+		from, dir := t.TempDir(), t.TempDir()
+		old := findIn(t, from, "", c.file)
+		db := Database{Created: time.Now().Add(time.Millisecond)}
+		// The file system's clock may be coarse.
+		for probe := t.TempDir(); isUnchangedSince(probe, db.Created); time.Sleep(time.Millisecond) {
+			if err := os.Chtimes(probe, db.Created, db.Created); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := old.Age(db); got != OlderIfUsed {
+			t.Errorf("%s in its old place: got the age %d, want %d", c.name, got, OlderIfUsed)
+		}
+		if err := c.put(filepath.Join(from, c.name), filepath.Join(dir, c.name)); err != nil {
+			t.Fatal(err)
+		}
+		if files := findIn(t, dir, ""); files.State != Loadable || files.Age(db) != MayBeNewer {
+			t.Errorf("%s in its new place: got %+v with the age %d, want %d", c.name, files, files.Age(db), MayBeNewer)
 		}
 	}
 }

@@ -98,6 +98,8 @@ const (
 	// ConfirmedPopsLevel: a blocking pop with keyspace.Ticket.AtMostOnce confirms its client's previous one, and marks a queue. A
 	// forwarded write confirms its client's pops.
 	ConfirmedPopsLevel = 15
+	// CertainPopsLevel: the tag of a blocking pop that cannot find nothing has a form, but does not mark its client as blocked.
+	CertainPopsLevel = 15
 	// levelGeoPolygons: GEOSEARCH and GEOSEARCHSTORE accept BYPOLYGON.
 	levelGeoPolygons = 15
 )

@@ -44,7 +44,7 @@ type Tag struct {
 
 	RESP3   bool
 	Blocked bool  // the command serves a blocked client, who keeps waiting if it finds nothing
-	Form    uint8 // of that client's reply; see command.Wanted.Form
+	Form    uint8 // of a blocking command's reply; see command.Wanted.Form
 
 	// Earlier has replies that the leader has given to earlier calls of the stream without logging them; see AppendReply.
 	Earlier []byte

@@ -146,8 +146,11 @@ func (c *refusedCall) encode() *forwardedCall {
 	if c.exec != nil {
 		return c.session.loop.newForwardedExec(c.exec)
 	}
-	args := c.sentArgs()
-	forwarded := c.session.loop.newForwardedCommand(c.session.host.Table.findWithSub(args), args)
+	e, args := c.entry, c.sentArgs()
+	if c.blocking == nil { // the arguments are from the log, which has no renamed commands
+		e = c.session.host.Table.findWithSub(args)
+	}
+	forwarded := c.session.loop.newForwardedCommand(e, args)
 	forwarded.Write = hasSideEffects(c.entry)
 	if x := c.blocking; x != nil {
 		forwarded.wait = newForwardedWait(&request{call: c.call, args: args, announced: x.hasWaited}, c.session.loop.transport.Now())

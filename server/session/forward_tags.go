@@ -50,7 +50,7 @@ func (b *batch) tagWrite(w *write) {
 		t = w.traceTag()
 		w.stream.NoteProtected()
 		if x := w.blocking; x != nil {
-			t.Blocked, t.Form = true, x.wanted.Form()
+			t.Blocked, t.Form = x.holds, x.wanted.Form() // later calls may follow a certain pop, so even its error is final
 		}
 	}
 	if w.mayPublishIn(b.owner) {

@@ -52,7 +52,7 @@ func (s *session) propose(r *request, ls *loopShard, w *write) step {
 		b.addWantedTexts()
 	}
 	if w.blocking != nil {
-		w.blocking.holdUnlessCertain(s, b, r.db)
+		w.blocking.holdUnlessCertain(b, w.call)
 	}
 	b.addWrite(&p, w)
 	b.addRides(w.desc, r.db, w.args)

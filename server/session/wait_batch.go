@@ -17,7 +17,8 @@ import (
 // form that would serve it after a wait. Another client may take the element first, so the session holds its later commands back.
 // If the call finds nothing, the request runs again, and waits (wait_keys.go, wait_streams.go).
 //
-// A pop that directly follows a push to its key in the same entry cannot find nothing. Its session moves on.
+// A pop that directly follows its own session's push to its key in the same entry cannot find nothing. The session moves on.
+// Another client's push does not suffice, because it may be refused alone.
 
 // batchedWait is the state of a blocking command in a batch.
 type batchedWait struct {
@@ -36,7 +37,8 @@ type pushedKey struct {
 	db       int
 	key      []byte
 	kind     value.Kind
-	elements int64 // a lower bound on its length, unless it has another type
+	pusher   *session // of the last push
+	elements int64    // a lower bound on its length from the pushes of pusher alone, unless it has another type
 }
 
 // pushedTo returns b.pushed if the last call has pushed to a key, and otherwise nil. b may be nil.
@@ -63,17 +65,18 @@ func (b *batch) notePush(w *write) bool {
 	if kind == value.None {
 		return false
 	}
-	if p := b.pushedTo(w.db, w.args[1], kind); p != nil && kind == value.List { // members of a sorted set may repeat
+	if p := b.pushedTo(w.db, w.args[1], kind); p != nil && p.pusher == w.session && kind == value.List { // members of a sorted set may repeat
 		added += p.elements
 	}
-	b.pushed = pushedKey{db: w.db, key: append(b.pushed.key[:0], w.args[1]...), kind: kind, elements: added}
+	b.pushed = pushedKey{db: w.db, key: append(b.pushed.key[:0], w.args[1]...), kind: kind, pusher: w.session, elements: added}
 	return true
 }
 
 // isCertainIn reports whether the pop finds an element, or fails, if it is the next call of b. A feed may refuse a push.
-func (x *batchedWait) isCertainIn(b *batch, db int) bool {
-	p := b.pushedTo(db, x.key, x.wanted.Kind)
-	return p != nil && p.elements >= max(x.wanted.Least, 1) && b.owner.shard.Engine.Keys().Feeds() == nil
+func (x *batchedWait) isCertainIn(b *batch, c *call) bool {
+	p := b.pushedTo(c.db, x.key, x.wanted.Kind)
+	return p != nil && p.pusher == c.session && p.elements >= max(x.wanted.Least, 1) && b.owner.shard.Engine.Keys().Feeds() == nil &&
+		(c.stream == nil || b.loop.host.Node.Supports(command.CertainPopsLevel))
 }
 
 // batchBlocking adds a blocking pop or XREADGROUP BLOCK to the open batch. It returns proceed if the command will probably wait.
@@ -112,6 +115,7 @@ func (s *session) findReadyKey(r *request, ls *loopShard, wanted *command.Wanted
 	if !sh.Group.CanRead() {
 		return 0, false
 	}
+	s.loop.endRead()
 	if ls.open.pushedTo(r.db, keys[0], wanted.Kind) != nil && !sh.Waiters.Has(r.db, keys[0]) {
 		return 0, true
 	}
@@ -127,7 +131,6 @@ func (s *session) findReadyKey(r *request, ls *loopShard, wanted *command.Wanted
 	for _, key := range keys {
 		named = append(named, keyspace.Key{DB: r.db, Key: key})
 	}
-	s.loop.endRead()
 	_, err := sh.Engine.Keys().Holdings(named, sh.Group.Now(), false, func(all []keyspace.Holding) {
 		for index < len(all)-1 && all[index].Kind == value.None {
 			index++
@@ -150,9 +153,9 @@ func (ls *loopShard) checkNews(db int, args [][]byte) (hasNews, isKnown bool) {
 }
 
 // holdUnlessCertain makes later commands wait for the session's latest call, which is about to join b, if that may find nothing.
-func (x *batchedWait) holdUnlessCertain(s *session, b *batch, db int) {
-	if x.holds = !x.isCertainIn(b, db); x.holds {
-		s.holdUntil, x.since = s.replies.Issued(), time.Now()
+func (x *batchedWait) holdUnlessCertain(b *batch, c *call) {
+	if x.holds = !x.isCertainIn(b, c); x.holds {
+		c.session.holdUntil, x.since = c.session.replies.Issued(), time.Now()
 	}
 }
 
@@ -195,7 +198,7 @@ func (x *batchedWait) runAgain(c *call) {
 	r := &s.req
 	r.args, r.ownsArgs, r.delivery, r.retries = x.args, true, afterCalls, retries{foundNothing: true}
 	s.requeue()
-	s.completeCall(c.seq, c.slot, resp.Reply{})
+	s.completeCall(c.seq, noSlot, resp.Reply{}) // it has overtaken no other call
 }
 
 // wakeNextConsumer follows an XREADGROUP in a completed batch. Its client may have received its group's only notification, and COUNT

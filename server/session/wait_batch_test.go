@@ -1,11 +1,14 @@
 package session
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/servertest"
+	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/node"
 )
 
 func TestPopsBehindTheirPushesJoinOneBatch(t *testing.T) {
@@ -87,4 +90,74 @@ func TestPopBehindItsPushDoesNotOvertakeAWaiter(t *testing.T) {
 	waiter.Want("*2\r\n" + servertest.Bulk("k") + servertest.Bulk("a"))
 	c.Want(":1\r\n")
 	c.Want("*-1\r\n")
+}
+
+func TestRenamedPopIsForwardedUnderItsOriginalName(t *testing.T) {
+	t.Parallel()
+	ts, table := start(t, "io-threads 1"), NewTable(func(name string) (string, bool) { return "take", name == "blpop" }, nil)
+	ts.dial().Must("RPUSH k a", ":1\r\n")
+	onLoop(ts, func(s *session) {
+		args := bytes.Fields([]byte("TAKE k 0"))
+		c := refusedCall{call: call{session: s, entry: table.Find(args[0])}, blocking: &batchedWait{args: args}}
+		if got := c.encode().commands()[0][0]; !bytes.EqualFold(got, []byte("BLPOP")) {
+			t.Errorf("the call is forwarded as %s", got)
+		}
+	})
+}
+
+// failOpenBatch completes the open batch of the only loop as if another node had led.
+func (x *twoShards) failOpenBatch(sh *node.Shard) {
+	x.onLoop(func() {
+		ls := x.host.loops[0].shardState(sh)
+		b := ls.open
+		ls.open, b.err = nil, raftfsm.ErrNotLeader
+		ls.inFlight++ // completeBatch decrements it
+		ls.completeBatch(b)
+	})
+}
+
+// Each call of the session is refused twice, and none has run.
+func TestRequeuedPopOvertakesNoCall(t *testing.T) {
+	t.Parallel()
+	x := startTwoShards(t, "io-threads 1")
+	sh, c := x.shards[0], x.dial()
+	c.Must("RPUSH b a", ":1\r\n")
+	holdBatches(sh)
+	c.Send(servertest.Pipeline("INCR {b}n\nBLPOP b 0"))
+	x.awaitOpen(sh, 2)
+	x.failOpenBatch(sh)
+	x.awaitOpen(sh, 1)
+	x.failOpenBatch(sh)
+	releaseBatches(sh)
+	c.Want(":1\r\n")
+	c.Want("*2\r\n" + servertest.Bulk("b") + servertest.Bulk("a"))
+}
+
+// The push leaves with its client, so the pop has to wait.
+func TestPopDoesNotRelyOnAnotherClientsPush(t *testing.T) {
+	t.Parallel()
+	x := startTwoShards(t, "io-threads 1")
+	sh, producer, consumer := x.shards[0], x.dial(), x.dial()
+	holdBatches(sh)
+	producer.Send(servertest.Pipeline("RPUSH b lost"))
+	x.awaitOpen(sh, 1)
+	consumer.Send(servertest.Pipeline("GET c\nBLPOP b 0")) // the read leaves the shard locked
+	x.awaitOpen(sh, 2)
+	x.onLoop(func() { x.host.loops[0].shardState(sh).open.pending[0].session.conn.Close() })
+	servertest.Eventually(t, "the producer has left", func() bool { return x.host.Totals().Clients.Sessions == 1 })
+	x.failOpenBatch(sh)
+	releaseBatches(sh)
+	consumer.Want("$-1\r\n")
+	servertest.Eventually(t, "the consumer is blocked", func() bool { return x.host.Totals().Clients.Blocked == 1 })
+	x.dial().Must("RPUSH b a", ":1\r\n")
+	consumer.Want("*2\r\n" + servertest.Bulk("b") + servertest.Bulk("a"))
+}
+
+func TestPopPrefersTheKeyThatItsClientHasFilled(t *testing.T) {
+	t.Parallel()
+	x, reference := startPipelineTest(t), startPipelineTest(t)
+	x.wantLikeSequence(reference, []string{"RPUSH low a b c"})
+	x.wantLikeSequence(reference, []string{"RPUSH high d", "BLPOP high low 0"})
+	x.wantLikeSequence(reference, []string{"RPUSH high e", "SET other 1", "BLPOP high low 0"})
+	x.wantLikeSequence(reference, []string{"LMOVE low high LEFT LEFT", "BLMPOP 0 2 high low LEFT"})
 }

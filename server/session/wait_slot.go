@@ -204,7 +204,7 @@ func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool 
 	switch {
 	case b == nil:
 		p.release()
-	case c.blocking != nil && !c.blocking.isCertainIn(b, c.db): // it cannot wait, because later calls follow it
+	case c.blocking != nil && !c.blocking.isCertainIn(b, &c.call): // it cannot wait, because later calls follow it
 		p.release()
 		c.fail(TryAgain)
 	case c.local:

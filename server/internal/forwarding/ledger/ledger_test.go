@@ -353,3 +353,20 @@ func TestFollowerOffersAFormerLeadersMessages(t *testing.T) {
 		}
 	}
 }
+
+func TestWitnessKeepsTheErrorOfAPopThatCannotWait(t *testing.T) {
+	w := newWitness(t)
+	l := w.Open(7, 1, func() {})
+	defer l.Release()
+	s := l.NewStream()
+	wanted, _ := command.Lookup([]byte("BLPOP")).Wants(words("BLPOP jobs 0"), reply.Discard)
+	for i, line := range []string{"RPUSH jobs a", "LPOP jobs", "SET jobs 1", "LPOP jobs"} {
+		tag := tagOf(s, uint64(i+1))
+		if i%2 == 1 {
+			tag.Form = wanted.Form()
+		}
+		w.log(tag, words(line))
+	}
+	w.end(7, 1)
+	wantOutcomes(t, s, ":1\r\n", "*2\r\n$4\r\njobs\r\n$1\r\na\r\n", "+OK\r\n", "-"+reply.WrongType+"\r\n")
+}

@@ -19,7 +19,7 @@ type shadow struct {
 	calls    []shadowCall // the calls of batch that have a writer, in order
 	next     int          // index into calls of the one that is running or runs next
 	out      shadowWriter
-	answer   *command.Answer // of the running call, if it serves a blocked client
+	answer   *command.Answer // of the running call, if its tag has a form
 	messages []keptMessage
 }
 
@@ -36,7 +36,7 @@ type shadowCall struct {
 	stream *Stream      // nil if only the messages are needed
 	reads  []Read       // to run before the command
 	read   *Read        // set for a read
-	key    []byte       // from which a blocked client is served
+	key    []byte       // from which a blocking command pops
 
 	tookEffect  bool
 	needsLeader bool                 // see Stream.EarlyReply
@@ -89,7 +89,7 @@ func (s *shadow) addCall(b *engine.Batch, c shadowCall, desc *command.Command, a
 			b.AddRead(desc, r.DB, args)
 		}
 	}
-	if c.tag.Blocked {
+	if c.tag.Form != 0 {
 		if at, err := desc.Resolve(args).KeyPositions(args, nil); err == nil && len(at) > 0 {
 			c.key = args[at[0]]
 		}
@@ -117,7 +117,7 @@ func (s *shadow) Begin(i int) reply.Writer {
 		return &s.out
 	}
 	s.out.RESP3 = c.tag.RESP3
-	if c.tag.Blocked && c.tag.Form != 0 {
+	if c.tag.Form != 0 {
 		s.answer = command.AnswerIn(c.tag.Form, c.key, &s.out)
 		return s.answer
 	}

@@ -210,7 +210,7 @@ var features = []feature{
 	{name: "database-short-lived", percent: 50, needs: []string{"databases", "move-database"}, workload: newShortLived},
 	{name: "redis-dump", percent: 25, exclusive: true, targetsLeader: true, impact: history.StopsNodes, inject: inSource(addRedisDump)},
 	{name: "redis-cluster-volume", percent: 50, needs: []string{"single-node"}, exclusive: true, inject: inSource(swapRedisCluster)},
-	{name: "eviction-order", percent: 60, replicated: true, exclusive: true, inject: changeLeaderOfCache},
+	{name: "eviction-order", percent: 100, replicated: true, exclusive: true, inject: changeLeaderOfCache},
 	{name: "prefixes", percent: 40, weight: 3, impact: history.Harmless, operation: measurePrefixes},
 }
 

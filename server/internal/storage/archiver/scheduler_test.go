@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -214,7 +215,6 @@ func TestBackupsWaitForSlots(t *testing.T) {
 	w.after(backupPostponeDelay, b, 1)
 }
 
-// TestBackupsOnRequest requests and aborts backups while the scheduler runs.
 // A request must not time out behind a long pruning, nor wait for the next poll after it.
 func TestBackupIsQueuedBehindAPruning(t *testing.T) {
 	w := newBackupWorld(t)
@@ -223,9 +223,13 @@ func TestBackupIsQueuedBehindAPruning(t *testing.T) {
 	var name string
 	var err error
 	w.bucket.Fault = func(int, string) buckettest.Fault {
-		if s := b.status(); s.Last != "" && s.Running == nil && name == "" && err == nil {
-			name, err = b.requestBackup(t.Context())
-		}
+		var client sync.WaitGroup // this goroutine holds the bucket's lock
+		client.Go(func() {
+			if s := b.status(); s.Last != "" && s.Running == nil && name == "" && err == nil {
+				name, err = b.requestBackup(t.Context())
+			}
+		})
+		client.Wait()
 		return buckettest.None
 	}
 	w.after(0, b, 1)
@@ -238,6 +242,7 @@ func TestBackupIsQueuedBehindAPruning(t *testing.T) {
 	}
 }
 
+// TestBackupsOnRequest requests and aborts backups while the scheduler runs.
 func TestBackupsOnRequest(t *testing.T) {
 	w := newBackupWorld(t)
 	w.conf.Interval = 0

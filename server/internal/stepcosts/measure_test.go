@@ -96,6 +96,9 @@ func startServer(t *testing.T) *testServer {
 		}
 	})
 	s.observer = redistest.NewClient(t, s.dial())
+	for _, request := range []string{"SELECT 9", "SET k v EX 3600", "SAVE"} { // some periodic tasks skip an empty store
+		s.observer.Must(request, "+OK\r\n")
+	}
 	s.periodic = observeIdleProcess()
 	return s
 }

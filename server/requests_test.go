@@ -397,6 +397,11 @@ func (c *matrixCell) provePath() {
 	if c.rule.has("refuses") && !strings.HasPrefix(c.want(), "none") {
 		takes = cmp.Or(c.path.one("refused"), takes)
 	}
+	for _, text := range c.path.all("under") {
+		if other, ok := strings.CutPrefix(text, c.rule.name+": "); ok {
+			takes = other
+		}
+	}
 	for want := range strings.FieldsSeq(takes) {
 		if want == "log" && c.rule.has("unchanged") && slices.Contains(events, "loop") {
 			continue

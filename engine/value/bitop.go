@@ -1,6 +1,9 @@
 package value
 
-import "encoding/binary"
+import (
+	"crypto/subtle"
+	"encoding/binary"
+)
 
 // BitOp is a bitwise operation on whole strings. Shorter strings are padded with zeros.
 type BitOp uint8
@@ -50,7 +53,7 @@ func (f *BitFold) Add(s []byte) {
 	}
 }
 
-// Reset prepares f for a new set of operands. It reuses the memory of the previous result.
+// Reset prepares f for a new set of operands, and Op may be changed afterwards. It reuses the memory of the previous result.
 func (f *BitFold) Reset() { *f = BitFold{Op: f.Op, buf: f.acc[:0]} }
 
 // Result returns the result, which is as long as the longest operand. Add must not be called afterwards without a Reset.
@@ -105,34 +108,32 @@ func (op BitOp) Fold(acc, s []byte) []byte {
 // The functions below modify out in place, 64 bits at a time and then byte by byte. out must be at least as long as s.
 
 func and(out, s []byte) {
-	i := 0
-	for ; len(s)-i >= 8; i += 8 {
-		binary.LittleEndian.PutUint64(out[i:], binary.LittleEndian.Uint64(out[i:])&binary.LittleEndian.Uint64(s[i:]))
+	for ; len(s) >= 32; out, s = out[32:], s[32:] {
+		a, b := (*[32]byte)(out), (*[32]byte)(s)
+		binary.LittleEndian.PutUint64(a[0:], binary.LittleEndian.Uint64(a[0:])&binary.LittleEndian.Uint64(b[0:]))
+		binary.LittleEndian.PutUint64(a[8:], binary.LittleEndian.Uint64(a[8:])&binary.LittleEndian.Uint64(b[8:]))
+		binary.LittleEndian.PutUint64(a[16:], binary.LittleEndian.Uint64(a[16:])&binary.LittleEndian.Uint64(b[16:]))
+		binary.LittleEndian.PutUint64(a[24:], binary.LittleEndian.Uint64(a[24:])&binary.LittleEndian.Uint64(b[24:]))
 	}
-	for ; i < len(s); i++ {
-		out[i] &= s[i]
+	for i, c := range s {
+		out[i] &= c
 	}
 }
 
 func or(out, s []byte) {
-	i := 0
-	for ; len(s)-i >= 8; i += 8 {
-		binary.LittleEndian.PutUint64(out[i:], binary.LittleEndian.Uint64(out[i:])|binary.LittleEndian.Uint64(s[i:]))
+	for ; len(s) >= 32; out, s = out[32:], s[32:] {
+		a, b := (*[32]byte)(out), (*[32]byte)(s)
+		binary.LittleEndian.PutUint64(a[0:], binary.LittleEndian.Uint64(a[0:])|binary.LittleEndian.Uint64(b[0:]))
+		binary.LittleEndian.PutUint64(a[8:], binary.LittleEndian.Uint64(a[8:])|binary.LittleEndian.Uint64(b[8:]))
+		binary.LittleEndian.PutUint64(a[16:], binary.LittleEndian.Uint64(a[16:])|binary.LittleEndian.Uint64(b[16:]))
+		binary.LittleEndian.PutUint64(a[24:], binary.LittleEndian.Uint64(a[24:])|binary.LittleEndian.Uint64(b[24:]))
 	}
-	for ; i < len(s); i++ {
-		out[i] |= s[i]
+	for i, c := range s {
+		out[i] |= c
 	}
 }
 
-func xor(out, s []byte) {
-	i := 0
-	for ; len(s)-i >= 8; i += 8 {
-		binary.LittleEndian.PutUint64(out[i:], binary.LittleEndian.Uint64(out[i:])^binary.LittleEndian.Uint64(s[i:]))
-	}
-	for ; i < len(s); i++ {
-		out[i] ^= s[i]
-	}
-}
+func xor(out, s []byte) { subtle.XORBytes(out, out[:len(s)], s) }
 
 func invert(out []byte) {
 	i := 0

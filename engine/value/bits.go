@@ -44,6 +44,7 @@ func CountBits(b []byte, first, last uint64) int64 {
 }
 
 func countOnes(b []byte) (n int64) {
+	n, b = countVectors(b)
 	for len(b) >= 32 {
 		n += int64(bits.OnesCount64(binary.LittleEndian.Uint64(b)) +
 			bits.OnesCount64(binary.LittleEndian.Uint64(b[8:])) +

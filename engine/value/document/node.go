@@ -22,6 +22,7 @@
 //	functions.go   the functions and operators of expressions
 //	precision.go   rounding of numeric arrays to a lower precision
 //	operation.go   the edits that commands make
+//	skip.go        passing over the children of large containers
 //	splice.go      editing without copying the document
 //	edit.go        editing by copying the document in memory
 //	arrays.go      operations on arrays

@@ -120,7 +120,8 @@ func (s *splicer) visit(at, level int, isMember bool) (keep bool) {
 		return s.editTarget(at, last, level, isMember)
 	}
 	header, removed, visited := s.beginHeader(at), 0, 0
-	s.tree.forEachChild(at, func(name, value int) bool {
+	earlier := skipUntil(s.offsets[s.next])
+	s.tree.forRelevantChildren(at, &earlier, func(name, value int) bool {
 		visited++
 		if end := value + s.tree.nodeSize(value); s.hasTargetBefore(end) && !s.visit(value, level+1, name >= 0) {
 			if name >= 0 {
@@ -129,9 +130,13 @@ func (s *splicer) visit(at, level int, isMember bool) (keep bool) {
 			s.remove(value, end)
 			removed++
 		}
-		return s.hasTargetBefore(last)
+		if !s.hasTargetBefore(last) {
+			return false
+		}
+		earlier.until = s.offsets[s.next]
+		return true
 	})
-	s.tree.budget.Spend(visited / 16)
+	s.tree.budget.Spend((visited + earlier.skipped) / 16)
 	s.endHeader(header, -removed)
 	return true
 }

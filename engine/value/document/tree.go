@@ -242,6 +242,11 @@ func (t *Tree) Node(at int) []byte {
 // forEachChild is like the function forEachChild, for the container at offset at. In a document in pieces it checks the children's
 // bounds, and stops when the budget is exhausted.
 func (t *Tree) forEachChild(at int, yield func(name, value int) bool) {
+	t.forRelevantChildren(at, nil, yield)
+}
+
+// forRelevantChildren is forEachChild, but may omit the children that s finds irrelevant. s may be nil.
+func (t *Tree) forRelevantChildren(at int, s *skipper, yield func(name, value int) bool) {
 	if t.flat != nil {
 		forEachChild(t.flat, at, yield)
 		return
@@ -249,6 +254,9 @@ func (t *Tree) forEachChild(at int, yield func(name, value int) bool) {
 	head := t.Head(at)
 	object, last := KindOf(head) == Object, at+Size(head)
 	for p := at + headerSize; p < last; {
+		if p = s.skip(t, p, last, object); p == last {
+			return
+		}
 		name := -1
 		if object {
 			name = p
@@ -303,8 +311,9 @@ func (t *Tree) member(at int, wanted []byte) int {
 	if t.flat != nil {
 		return memberOffset(t.flat, at, wanted)
 	}
-	found := -1
-	t.forEachChild(at, func(name, value int) bool {
+	found, others := -1, skipUntil(t.size)
+	others.name, others.hasName = wanted, true
+	t.forRelevantChildren(at, &others, func(name, value int) bool {
 		if n := value - name - len(wanted); n > 0 && n < maxHeadSize && bytes.Equal(t.memberName(name, value), wanted) {
 			found = value
 		}
@@ -327,8 +336,11 @@ func (t *Tree) Element(at, i int) int {
 		return last
 	}
 	p := at + headerSize
-	for ; i > 0 && p < last; i-- {
-		p += t.nodeSize(p)
+	for s := (skipper{until: last, most: i}); s.skipped < i && p < last; {
+		if p = s.skip(t, p, last, false); s.skipped < i && p < last {
+			p += t.nodeSize(p)
+			s.skipped++
+		}
 	}
 	return min(p, last)
 }

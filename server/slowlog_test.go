@@ -56,7 +56,7 @@ func TestSlowLogCoversEveryExecutionPath(t *testing.T) {
 	for range 4 {
 		c.Reply()
 	}
-	// LCS is logged when its worker ends, so later commands of its pipeline could be logged first.
+	// LCS may be logged when a worker ends, so later commands of its pipeline could be logged first.
 	c.Send(servertest.Pipeline(`
 		GET second
 		PING

@@ -70,7 +70,7 @@ var stringCommands = []Command{
 		Syntax: "key increment:double", Complexity: "O(1)",
 	},
 	{
-		Name: "LCS", Arity: -3, Flags: ReadOnly | LongRead, Do: lcs,
+		Name: "LCS", Arity: -3, Flags: ReadOnly | LongRead, Traits: GivesUpIfLong, Do: lcs,
 		Keys:  []KeySpec{{First: 1, Last: 2, Step: 1, Use: RO | Access}},
 		Group: "string", Since: "7.0.0", Summary: "Returns the longest common subsequence of two strings.",
 		Syntax: "key1 key2#0 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]", Complexity: "O(N*M)",

@@ -34,6 +34,10 @@ func lcs(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("ERR If you want both the length and indexes, please just use IDX.")
 		return
 	}
+	if tx.Mode() == keyspace.Reading && (a.Long() || b.Long() || (len(a.Value)+1)*(len(b.Value)+1) > maxLoopLCSCells) {
+		tx.GiveUp()
+		return
+	}
 	if !loadLCSInputs(tx, args[1], args[2], &a, &b, w) {
 		return
 	}
@@ -52,6 +56,9 @@ func lcs(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 
 // maxLCSString limits each string of LCS, in bytes, unless the other one is empty.
 const maxLCSString = 16 << 20
+
+// maxLoopLCSCells is the size of the largest table that LCS fills on an event loop.
+const maxLoopLCSCells = 16 << 10
 
 // loadLCSInputs reads the whole strings at keyA and keyB into a.Value and b.Value. If they are too long, it writes the
 // error and returns false.

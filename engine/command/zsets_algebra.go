@@ -14,7 +14,7 @@ import (
 // source, with a score of 1 for each member. The algorithms are in zsets_combine.go.
 var zsetAlgebraCommands = []Command{
 	{
-		Name: "ZDIFF", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Keys: numKeysSpec(1, RO|Access), Do: zDiff,
+		Name: "ZDIFF", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Traits: GivesUpIfLong, Keys: numKeysSpec(1, RO|Access), Do: zDiff,
 		Group: "sorted-set", Since: "6.2.0", Summary: "Returns the members of the first sorted set that are in none of the others.",
 		Syntax: "numkeys key... [WITHSCORES]", Complexity: "O(N+M*log(M))",
 	},
@@ -24,12 +24,12 @@ var zsetAlgebraCommands = []Command{
 		Syntax: "destination numkeys key...", Complexity: "O(N+M*log(M))",
 	},
 	{
-		Name: "ZINTER", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Keys: numKeysSpec(1, RO|Access), Do: zInter,
+		Name: "ZINTER", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Traits: GivesUpIfLong, Keys: numKeysSpec(1, RO|Access), Do: zInter,
 		Group: "sorted-set", Since: "6.2.0", Summary: "Returns the intersection of sorted sets, with aggregated scores.",
 		Syntax: "numkeys key... [WEIGHTS weight...] [AGGREGATE aggregate{SUM|MIN|MAX|COUNT@8.8.0}] [WITHSCORES]", Complexity: "O(N*K+M*log(M))",
 	},
 	{
-		Name: "ZINTERCARD", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Keys: numKeysSpec(1, RO|Access),
+		Name: "ZINTERCARD", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Traits: GivesUpIfLong, Keys: numKeysSpec(1, RO|Access),
 		Do:    zInterCard,
 		Group: "sorted-set", Since: "7.0.0", Summary: "Counts the members in the intersection of sorted sets, up to an optional limit.",
 		Syntax: "numkeys key... [LIMIT limit]", Complexity: "O(N*K)",
@@ -40,7 +40,7 @@ var zsetAlgebraCommands = []Command{
 		Syntax: "destination numkeys key... [WEIGHTS weight...] [AGGREGATE aggregate{SUM|MIN|MAX|COUNT@8.8.0}]", Complexity: "O(N*K+M*log(M))",
 	},
 	{
-		Name: "ZUNION", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Keys: numKeysSpec(1, RO|Access), Do: zUnion,
+		Name: "ZUNION", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Traits: GivesUpIfLong, Keys: numKeysSpec(1, RO|Access), Do: zUnion,
 		Group: "sorted-set", Since: "6.2.0", Summary: "Returns the union of sorted sets, with aggregated scores.",
 		Syntax: "numkeys key... [WEIGHTS weight...] [AGGREGATE aggregate{SUM|MIN|MAX|COUNT@8.8.0}] [WITHSCORES]", Complexity: "O(N+M*log(M))",
 	},
@@ -61,14 +61,18 @@ var zStoreKeys = slices.Concat(oneKey(OW|Update), numKeysSpec(2, RO|Access))
 
 // zSetOperation is a parsed union, intersection or difference, with its sources opened.
 type zSetOperation struct {
-	sources    []zSource
-	combine    combination
-	aggregate  aggregation
-	anyOrder   bool // the sources may be read in any order, because no older script's cost depends on it
-	fused      bool // see arch.Arithmetic
-	withScores bool
-	limit      int64 // LIMIT of ZINTERCARD; 0 means none
+	sources     []zSource
+	combine     combination
+	aggregate   aggregation
+	anyOrder    bool // the sources may be read in any order, because no older script's cost depends on it
+	keepsLeaves bool // lookups may use a collection.Prober, because no script pays for them
+	fused       bool // see arch.Arithmetic
+	withScores  bool
+	limit       int64 // LIMIT of ZINTERCARD; 0 means none
 }
+
+// maxLoopMembers is the number of members in all sources up to which a set operation runs on an event loop.
+const maxLoopMembers = 512
 
 // zSetOperationVariant describes the syntax of one command.
 type zSetOperationVariant struct {
@@ -159,8 +163,16 @@ func (f zSetOperationVariant) parse(tx *keyspace.Tx, args [][]byte, w reply.Writ
 	}
 	a.combine, a.anyOrder = f.combine, !tx.Called() || tx.Level() >= levelHashOrderProbes
 	a.fused = tx.Arithmetic().Fused
+	a.keepsLeaves = !tx.Called()
+	members := 0
 	for _, key := range rest[:n] {
 		source, ok := openZSource(tx, key, w)
+		members += 1 + source.size
+		// A worker also expires the keys behind one of the wrong type.
+		if tx.Mode() == keyspace.Reading && !f.store && (!ok || members > maxLoopMembers || source.isLarge()) {
+			tx.GiveUp()
+			ok = false
+		}
 		if !ok {
 			return a, false
 		}
@@ -228,6 +240,7 @@ func (a *zSetOperation) parseOptions(f zSetOperationVariant, args [][]byte, coun
 type zSource struct {
 	sorted     *collection.ZSet // nil if the source is a plain set
 	plain      *collection.Set
+	prober     *collection.Prober // of sorted, or nil
 	size       int
 	weight     float64
 	unitScores bool // treat every score as 1, for AGGREGATE COUNT
@@ -246,4 +259,8 @@ func openZSource(tx *keyspace.Tx, key []byte, w reply.Writer) (s zSource, ok boo
 		s.size = s.sorted.Len()
 	}
 	return s, ok
+}
+
+func (s *zSource) isLarge() bool {
+	return s.size > 0 && (s.sorted != nil && s.sorted.Large() || s.plain != nil && s.plain.Large())
 }

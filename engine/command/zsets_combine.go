@@ -92,7 +92,7 @@ func (a *zSetOperation) sortSourcesBySize() {
 // eachInDifference calls visit for the members of the first source that are in no other source.
 func (a *zSetOperation) eachInDifference(visit func(m []byte, score float64)) {
 	first, others := &a.sources[0], a.sources[1:]
-	for m, score := range a.probes(first) {
+	for m, score := range a.probes(first, others) {
 		has := func(s zSource) bool {
 			_, ok := s.score(m)
 			return ok
@@ -108,7 +108,7 @@ func (a *zSetOperation) eachInIntersection(visit func(m []byte, score float64) b
 	a.sortSourcesBySize()
 	first, others := &a.sources[0], a.sources[1:]
 members:
-	for m, score := range a.probes(first) {
+	for m, score := range a.probes(first, others) {
 		combined := zeroIfNaN(score * first.weight)
 		for i := range others {
 			score, ok := others[i].score(m)
@@ -124,11 +124,18 @@ members:
 }
 
 // probes iterates over the members of s in the best permitted order for looking them up in the other sources.
-func (a *zSetOperation) probes(s *zSource) iter.Seq2[[]byte, float64] {
-	if a.anyOrder && s.sorted != nil && !s.unitScores && s.sorted.Large() {
-		return s.sorted.ByHash()
+func (a *zSetOperation) probes(s *zSource, others []zSource) iter.Seq2[[]byte, float64] {
+	if !a.anyOrder || s.sorted == nil || s.unitScores || !s.sorted.Large() {
+		return s.all()
 	}
-	return s.all()
+	// A prober holds a leaf, and pays only if that serves several lookups.
+	const maxProbers, maxSizeRatio = 8, 8
+	for i := range min(len(others), maxProbers) {
+		if o := &others[i]; a.keepsLeaves && o.sorted != nil && o.size <= maxSizeRatio*s.size && o.isLarge() {
+			o.prober = o.sorted.Prober()
+		}
+	}
+	return s.sorted.ByHash()
 }
 
 // eachInUnion calls visit once for each member that is in any source, with its aggregated score.
@@ -216,6 +223,8 @@ func (s *zSource) score(m []byte) (float64, bool) {
 	switch {
 	case s.size == 0:
 		return 0, false
+	case s.prober != nil:
+		return s.prober.Score(m)
 	case s.sorted != nil:
 		score, ok := s.sorted.Score(m)
 		if s.unitScores {

@@ -32,6 +32,26 @@ func (s *space) fillZSet(key string, from, n int) {
 	}
 }
 
+func TestLookupsInLargeSourcesFindEveryMember(t *testing.T) {
+	s := newSpace(t)
+	s.fillZSet("a", 0, 3000)
+	s.fillZSet("b", 1000, 5000)
+	s.call(arguments("ZINTERSTORE both 2 a b WEIGHTS 0 1"))
+	s.call(arguments("ZDIFFSTORE rest 2 a b"))
+	s.write(1_700_000_000_000, 0, func(tx *keyspace.Tx) {
+		both, _ := openZSet(tx, []byte("both"), reply.Discard)
+		rest, _ := openZSet(tx, []byte("rest"), reply.Discard)
+		if both.Len() != 2000 || rest.Len() != 1000 {
+			t.Fatalf("the intersection has %d members and the difference %d, want 2000 and 1000", both.Len(), rest.Len())
+		}
+		for i := 1000; i < 3000; i++ {
+			if score, ok := both.Score(fmt.Appendf(nil, "member:%d", i)); !ok || score != float64(i*7919%100_003) {
+				t.Fatalf("member %d has the score %v, and exists: %v", i, score, ok)
+			}
+		}
+	})
+}
+
 func TestSingleMembersDoNotAllocate(t *testing.T) {
 	s := newSpace(t)
 	s.fillZSet("small", 0, 100)

@@ -89,9 +89,10 @@ func TestOnlyBriefReadsOfASessionOverlap(t *testing.T) {
 	t.Parallel()
 	x := startPipelineTest(t)
 	brief, long := x.loadScript(busyLoop+"return 1"), x.loadScript("for i = 1, 1200000 do end return 2")
+	x.client.Do("SET", "ones", strings.Repeat("1", 20_000)) // too long for LCS on the loop
 	fetch := x.sendWithSlowDisk("SET a 1", "LCS a a", "LCS a a", "COPY big copy", "LRANGE copy 0 -1", long, brief)
 	x.client.Want("+OK\r\n")
-	x.client.Send(servertest.Line("LCS a a")) // it follows no call in a batch
+	x.client.Send(servertest.Line("LCS a ones")) // it follows no call in a batch
 	x.awaitSession("the brief script has ended, and the last read waits", func(s *session) bool {
 		return s.replies.HasReply(s.replies.Issued()-1) && len(s.pendingCommands) == 1
 	})

@@ -2,6 +2,7 @@ package session
 
 import (
 	"io"
+	"strings"
 	"testing"
 	"time"
 
@@ -39,7 +40,7 @@ func TestWorkersSkipReadsOfClientsThatHaveHungUp(t *testing.T) {
 	for diskWait, want := range map[time.Duration]string{0: ":5\r\n", time.Second: "-" + diskOverloaded + "\r\n"} {
 		ts := start(t, "io-threads 1", "cold-read-timeout 1")
 		leaving, staying := ts.dial(), ts.dial()
-		staying.Must("MSET a larder b ladder", "+OK\r\n")
+		staying.Must("MSET a larder"+strings.Repeat("x", 200)+" b ladder"+strings.Repeat("y", 200), "+OK\r\n") // too long for the loop
 		for range workers.MaxJobs {
 			ts.host.Workers.General.Acquire(nil)
 		}

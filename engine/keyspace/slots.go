@@ -66,6 +66,15 @@ func (t *SlotTable) State(slot uint16) SlotState {
 	return t.state[slot]
 }
 
+// SlotsPerBlock is the number of slots in a block. Consecutive slots are usually alike, so a walk can take a block at a time.
+const SlotsPerBlock = 64
+
+// IsUniform reports whether the slots of the block that begins at first have the same state.
+func (t *SlotTable) IsUniform(first int) bool {
+	type allButOne = [SlotsPerBlock - 1]SlotState
+	return t == nil || *(*allButOne)(t.state[first:]) == *(*allButOne)(t.state[first+1:])
+}
+
 // Any reports whether at least one slot is in state s. For a nil table it always returns false.
 func (t *SlotTable) Any(s SlotState) bool { return t != nil && t.count[s] > 0 }
 

@@ -14,12 +14,14 @@ func (s *Slots) Has(slot int) bool { return s != nil && s[slot/64]>>(slot%64)&1 
 
 // Set adds or removes the slots in [from, to).
 func (s *Slots) Set(from, to int, member bool) {
-	for slot := from; slot < to; slot++ {
-		if member {
-			s[slot/64] |= 1 << (slot % 64)
+	for from < to {
+		n := min(to-from, 64-from%64)
+		if mask := (uint64(1)<<n - 1) << (from % 64); member {
+			s[from/64] |= mask
 		} else {
-			s[slot/64] &^= 1 << (slot % 64)
+			s[from/64] &^= mask
 		}
+		from += n
 	}
 }
 

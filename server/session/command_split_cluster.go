@@ -56,7 +56,7 @@ func (s *session) splitLocally(r *request) step {
 // begin determines the slots that a command must cover. It returns an error text if the node or any shard refuses it now, or "".
 func (x *localSplit) begin(c route.Call, readOnly bool) (why string) {
 	x.Split = gather.Split{Calls: []route.Call{c}, Writes: !c.Descriptor.IsRead(), Shards: x.shards}
-	x.Scan = gather.Scan{ShardOf: x.shardOf, Steps: maxScanSteps}
+	x.Scan = x.scan()
 	x.flushes, why = x.Writes && c.Scope != route.Shards, x.selectShards(!x.Writes, readOnly)
 	if c.Scope == route.Cursor && why == "" {
 		x.beginScan(c)

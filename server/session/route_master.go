@@ -134,6 +134,20 @@ func (m *master) shardOf(slot int) uint32 {
 	return 0
 }
 
+// isUniform implements gather.Scan.IsUniform.
+func (m *master) isUniform(first int) bool {
+	type allButOne = [keyspace.SlotsPerBlock - 1]uint16
+	if m.scope != nil && !slices.Contains([]uint64{0, math.MaxUint64}, m.scope[first/keyspace.SlotsPerBlock]) {
+		return false
+	}
+	owners := m.routing.Slots[first:]
+	return len(m.routing.Importers) == 0 && *(*allButOne)(owners) == *(*allButOne)(owners[1:]) && m.replicas[owners[0]].table.IsUniform(first)
+}
+
+func (m *master) scan() gather.Scan {
+	return gather.Scan{ShardOf: m.shardOf, IsUniform: m.isUniform, Steps: maxScanSteps}
+}
+
 // duplicates returns the number of keys in each slot that is frozen in x, and that another covered shard already owns.
 func (m *master) duplicates(x localReplica) map[uint16]int64 {
 	if !x.table.Any(keyspace.Frozen) {
@@ -185,7 +199,7 @@ const scanInterrupted = "ERR slots that this iteration has not reached yet have 
 // scanScope returns the scope of the iteration that a cursor belongs to, and the position at which it continues.
 func (m *master) scanScope(cursor uint64) (scope *index.Slots, position uint64) {
 	if cursor == 0 {
-		return gather.SlotsWhere(func(slot int) bool { return m.shardOf(slot) != 0 }), 0
+		return new(m.scan()).Slots(), 0
 	}
 	if scope, position = m.host.scanScopes.Find(cursor); scope != nil {
 		return scope, position

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/search/index"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -25,7 +26,9 @@ func CursorOf(c route.Call) (cursor uint64, at int, ok bool) {
 type Scan struct {
 	// ShardOf returns the shard from which to read a slot, or 0 if the iteration omits it. It must not change during a run.
 	ShardOf func(slot int) uint32
-	Steps   int // if it is above 1, further steps up to this number follow one that finds no key
+	// IsUniform, if set, may report that ShardOf is the same for all slots of the block that begins at first.
+	IsUniform func(first int) bool
+	Steps     int // if it is above 1, further steps up to this number follow one that finds no key
 	// Issue, if set, returns the number that the client gets for a cursor other than 0.
 	Issue func(cursor uint64) uint64
 
@@ -34,13 +37,33 @@ type Scan struct {
 
 // Seek advances a cursor past the omitted slots, and returns it with its shard. Both are 0 after the last slot.
 func (s *Scan) Seek(cursor uint64) (_ uint64, shard uint32) {
-	for slot := CursorSlot(cursor); slot < keyspace.SlotCount; slot++ {
+	for slot := CursorSlot(cursor); slot < keyspace.SlotCount; {
 		if shard = s.ShardOf(slot); shard != 0 {
 			return cursor, shard
 		}
-		cursor = keyspace.SlotCursor(slot + 1)
+		slot = s.nextDistinct(slot)
+		cursor = keyspace.SlotCursor(slot)
 	}
 	return 0, 0
+}
+
+// nextDistinct returns the next slot that may have another shard.
+func (s *Scan) nextDistinct(slot int) int {
+	if slot%keyspace.SlotsPerBlock == 0 && s.IsUniform != nil && s.IsUniform(slot) {
+		return slot + keyspace.SlotsPerBlock
+	}
+	return slot + 1
+}
+
+// Slots returns the slots that the iteration does not omit.
+func (s *Scan) Slots() *index.Slots {
+	slots := new(index.Slots)
+	for slot := 0; slot < keyspace.SlotCount; {
+		next := s.nextDistinct(slot)
+		slots.Set(slot, next, s.ShardOf(slot) != 0)
+		slot = next
+	}
+	return slots
 }
 
 // addScanStep adds the first step of a scan, or replaces one that has found no key.
@@ -83,7 +106,7 @@ func (s *Scan) cut(page resp.Reply, to func(key []byte)) (next uint64, n int, ok
 		last = min(CursorSlot(next), last)
 	}
 	for shard := s.ShardOf(end); end <= last && s.ShardOf(end) == shard; {
-		end++
+		end = min(s.nextDistinct(end), last+1)
 	}
 	if end <= last {
 		next, _ = s.Seek(keyspace.SlotCursor(end))

@@ -120,3 +120,24 @@ func TestScanReturnsEachKeyOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestScanTakesUniformBlocksAtOnce(t *testing.T) {
+	bounds := []int{64, 100, 101, 640, 9000} // the shard changes at each, and is 0 before the first
+	shardOf := func(slot int) uint32 {
+		passed, _ := slices.BinarySearch(bounds, slot+1)
+		return uint32(passed % 3)
+	}
+	bySlot, byBlock := Scan{ShardOf: shardOf}, Scan{ShardOf: shardOf, IsUniform: func(first int) bool {
+		return !slices.ContainsFunc(bounds, func(b int) bool { return first < b && b < first+keyspace.SlotsPerBlock })
+	}}
+	slots := byBlock.Slots()
+	for slot := range keyspace.SlotCount {
+		if slots.Has(slot) != (shardOf(slot) != 0) {
+			t.Fatalf("slot %d of shard %d is in the scope: %v", slot, shardOf(slot), slots.Has(slot))
+		}
+		want, _ := bySlot.Seek(keyspace.SlotCursor(slot))
+		if got, _ := byBlock.Seek(keyspace.SlotCursor(slot)); got != want {
+			t.Fatalf("a scan from slot %d begins at %d, want %d", slot, got, want)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
@@ -320,6 +321,9 @@ func TestKeysInSlot(t *testing.T) {
 	for range 3000 {
 		c.Want("+OK\r\n")
 	}
+	c.Must("CLUSTER COUNTKEYSINSLOT 15495", ":1500\r\n")
+	c.Must("SET {a}expired v PX 1", "+OK\r\n")
+	time.Sleep(2 * time.Millisecond)
 	c.Must("CLUSTER COUNTKEYSINSLOT 15495", ":1500\r\n")
 	if got := parse(t, c.Do("CLUSTER", "GETKEYSINSLOT", "15495", "10000")).([]any); len(got) != 1500 {
 		t.Error(len(got))

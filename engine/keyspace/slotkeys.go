@@ -14,3 +14,15 @@ func (tx *Tx) VisitSlot(db int, slot uint16, visit func(key []byte) bool) {
 		cursor = next
 	}
 }
+
+// TryCountInSlot returns the number of keys that VisitSlot would visit, if a counter has it and the lock is free. The counter includes
+// expired keys, so it serves only a database without deadlines.
+func (ks *Keyspace) TryCountInSlot(db int, slot uint16) (count int64, ok bool) {
+	if !ks.mu.TryRLock() {
+		return 0, false
+	}
+	defer ks.mu.RUnlock()
+	sp := ks.mu.dbs[db]
+	ok = ks.backlog.Load() == nil && ks.deferred.count.Load() == 0 && sp.Timed() == 0 && sp.TimedFields() == 0
+	return ks.countLocked(db, int(slot)), ok
+}

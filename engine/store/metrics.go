@@ -37,6 +37,14 @@ type Metrics struct {
 	CollectedBytes    int64 // part of BytesWritten that garbage collection wrote to value files
 }
 
+// CacheBytes returns Metrics().CacheBytes, without the cost and the locks of the other metrics.
+func (s *Store) CacheBytes() int64 {
+	if s.usable() != nil {
+		return 0
+	}
+	return s.cache.pebble.BlockBytes()
+}
+
 // Metrics returns the store's metrics.
 func (s *Store) Metrics() Metrics {
 	if s.usable() != nil {

@@ -133,6 +133,12 @@ type Caches struct{ blocks, tables any }
 // WrapCaches hides the two caches. Either may be nil.
 func WrapCaches(blocks *pebble.Cache, tables *pebble.FileCache) Caches { return Caches{blocks, tables} }
 
+// BlockBytes returns the bytes that the block cache holds.
+func (c Caches) BlockBytes() int64 {
+	blocks, _ := UnwrapCaches(c)
+	return blocks.Size()
+}
+
 // UnwrapCaches returns the arguments of WrapCaches.
 func UnwrapCaches(c Caches) (blocks *pebble.Cache, tables *pebble.FileCache) {
 	blocks, _ = c.blocks.(*pebble.Cache)

@@ -108,11 +108,11 @@ func (n *Node) Memory() MemoryFigures {
 	n.refreshBusySummaries()
 	n.Each(func(sh *Shard) {
 		keys, summary := sh.Engine.Keys(), sh.core.Summary.Get()
-		m.Keys = addStats(m.Keys, summary.Stats)
+		addStats(&m.Keys, &summary.Stats)
 		m.Data += keys.Used()
 		m.Changes += summary.UnsavedChanges
 		m.Saving = addSaving(m.Saving, keys.Saving())
-		m.Cache = sh.Engine.Store().Metrics().CacheBytes // shared by all stores
+		m.Cache = sh.Engine.Store().CacheBytes() // shared by all stores
 	})
 	m.Heap, m.Runtime = GoMemory()
 	if store.CacheOnHeap {
@@ -124,7 +124,7 @@ func (n *Node) Memory() MemoryFigures {
 	if m.RSS = residentSize.Get(); m.RSS == 0 {
 		m.RSS = m.Front + m.Cache + m.Runtime
 	}
-	for _, keys := range m.Keys.Keys {
+	for _, keys := range &m.Keys.Keys {
 		m.Total += keys
 	}
 	return m

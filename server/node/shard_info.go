@@ -103,8 +103,8 @@ func meanDeadline(a, ofA, b, ofB int64) int64 {
 	return a + int64(float64(b-a)*float64(ofB)/float64(ofA+ofB))
 }
 
-// addStats returns the combined statistics of two keyspaces.
-func addStats(a, b keyspace.Stats) keyspace.Stats {
+// addStats adds the statistics of another keyspace to a.
+func addStats(a, b *keyspace.Stats) {
 	a.Entries += b.Entries
 	a.DirtyKeys += b.DirtyKeys
 	a.DirtyBytes += b.DirtyBytes
@@ -119,6 +119,9 @@ func addStats(a, b keyspace.Stats) keyspace.Stats {
 	a.Stale += b.Stale
 	a.Looked += b.Looked
 	for db := range a.Keys {
+		if b.Keys[db]|b.Timed[db]|b.Fields[db] == 0 {
+			continue
+		}
 		a.Due[db] = meanDeadline(a.Due[db], a.Timed[db], b.Due[db], b.Timed[db])
 		a.Keys[db] += b.Keys[db]
 		a.Timed[db] += b.Timed[db]
@@ -128,7 +131,6 @@ func addStats(a, b keyspace.Stats) keyspace.Stats {
 	a.Evicted += b.Evicted
 	a.Misses += b.Misses
 	a.Cold = a.Cold || b.Cold
-	return a
 }
 
 // refreshSummaries starts to collect the statistics that observers get while a shard is busy.
@@ -155,7 +157,10 @@ func (n *Node) refreshBusySummaries() {
 // KeyStats returns the combined statistics of the shards' keys, as in Memory.
 func (n *Node) KeyStats() (s keyspace.Stats) {
 	n.refreshBusySummaries()
-	n.Each(func(sh *Shard) { s = addStats(s, sh.Summary().Stats) })
+	n.Each(func(sh *Shard) {
+		summary := sh.core.Summary.Get()
+		addStats(&s, &summary.Stats)
+	})
 	return s
 }
 

@@ -129,6 +129,11 @@ func (c Client) Slowly(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
 	c.s.replyFromPool(c.s.host.Workers.General, nil, args, do, new([]logPosition))
 }
 
+// Briefly is Slowly for a read that usually takes microseconds.
+func (c Client) Briefly(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
+	c.s.replyBriefly(c.s.host.Workers.General, args, do)
+}
+
 // Search is Slowly for a query. Queries have workers of their own, so that they cannot delay other commands. A query
 // that still waits for a worker is dropped when the client disconnects.
 func (c Client) Search(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
@@ -203,6 +208,9 @@ func (l *Loop) Clients() iter.Seq[Client] {
 		}
 	}
 }
+
+// HasSession reports whether a connection belongs to the loop. It must run on the loop.
+func (l *Loop) HasSession(id uint64) bool { return l.sessions[id] != nil }
 
 // CloseClients closes the loop's matching clients, including all sessions of forwarded ones, and returns their number. It must run
 // on the loop.

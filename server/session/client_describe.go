@@ -51,7 +51,7 @@ func (c Client) Describe(line []byte) []byte {
 		Age: c.Age(), Idle: now.Sub(s.replies.LastActive()), Flags: s.flags(), DB: s.db, RESP3: s.resp3, Forwarded: s.origin != nil,
 		Channels: s.listener.Count(pubsub.Channel), Patterns: s.listener.Count(pubsub.Pattern), ShardChannels: s.listener.Count(pubsub.ShardChannel),
 		Redirect: s.tracking.Options().Redirect, Memory: s.memory(), HeldReplies: s.replies.Held(), Commands: s.commandCount,
-		Reading: !s.conn.ReadingPaused() || s.waits.kind != nil, Writing: s.conn.OutputBuffered() > 0,
+		Reading: !s.conn.ReadingPaused() || s.waits.kind != nil || s.resuming, Writing: s.conn.OutputBuffered() > 0,
 	}
 	d.BytesIn, d.BytesOut = s.conn.Traffic()
 	if e := s.client.lastCommand; e != nil {

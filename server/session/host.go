@@ -84,6 +84,7 @@ type Host struct {
 	loops            []*Loop
 	monitors         push.MonitorHub
 	observed         observedStats
+	hasBriefJob      atomic.Bool // see replyBriefly
 	events           push.Events
 	syncAlways       atomic.Bool // appendfsync always
 	expireDescriptor *command.Command

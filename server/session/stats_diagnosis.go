@@ -17,6 +17,7 @@ import (
 	"github.com/larder-db/larder/internal/sys/cgroup"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/internal/observe/waits"
+	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -77,11 +78,16 @@ func (c Client) MayUseSlowLog(subcommand string) bool {
 	return s.host.Forbids(Client{s}.User(), args) == ""
 }
 
+// ThrottledTime has the time for which a CPU quota has stopped the process. Reading it takes several files.
+var ThrottledTime = background.Recent[time.Duration]{MaxAge: 100 * time.Millisecond, Read: func() time.Duration {
+	return cgroup.ThrottledTime(os.DirFS("/"))
+}}
+
 func (h *Host) diagnosis(private, askLeaders bool) string {
 	n := h.Node
 	report := waits.Report{
 		Now: time.Now(), Stats: n.Waits().Stats(), Periods: n.Waits().Periods(process.Uptime()), Running: n.RunningCommands(),
-		Scheduling: waits.SchedulingLatency(), Throttled: cgroup.ThrottledTime(os.DirFS("/")), Private: private,
+		Scheduling: waits.SchedulingLatency(), Throttled: ThrottledTime.Get(), Private: private,
 	}
 	if askLeaders && h.Forwarding != nil && slices.ContainsFunc(report.Periods, waits.Period.NeedsLeader) {
 		report.Leaders = h.periodsOfLeaders()

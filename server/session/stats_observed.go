@@ -19,6 +19,7 @@ type observedStats struct {
 func (o *observedStats) init(h *Host) {
 	busy := func() bool { return h.Node.HasBusyShard() }
 	o.totals.Init(h.Totals, busy)
+	o.totals.Try = h.tryTotals
 	o.commands.Init(h.commandStats, busy)
 	o.usageFlush.Init(h.flushUsage, busy)
 	o.hotKeys.Init(func() []hotkeys.Window { return Ask(h, (*Loop).HotKeysWindow) }, busy)
@@ -52,4 +53,9 @@ func (h *Host) ObservedHotKeys() []hotkeys.Window { return h.observed.hotKeys.Ge
 // Observe is like Slowly for a command that reports the server's state. Its workers are never occupied by reads of a busy shard.
 func (c Client) Observe(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
 	c.s.replyFromPool(c.s.host.Workers.Observers, nil, args, do, new([]logPosition))
+}
+
+// ObserveBriefly is Observe for a report that usually takes microseconds, and asks the loops for nothing but ObservedTotals.
+func (c Client) ObserveBriefly(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
+	c.s.replyBriefly(c.s.host.Workers.Observers, args, do)
 }

@@ -20,22 +20,38 @@ func (l *Loop) sampleRates() {
 
 // Totals returns the statistics summed over all loops, which the caller must not modify. It must not be called on a loop.
 func (h *Host) Totals() stats.Totals {
-	var t stats.Totals
+	t := h.sumTotals(Ask(h, (*Loop).totals))
+	h.observed.totals.Set(t)
+	return t
+}
+
+// tryTotals returns the statistics of Totals if it can borrow all loops.
+func (h *Host) tryTotals() (t stats.Totals, ok bool) {
+	parts, ok := peek(h, nil, (*Loop).totals)
+	if !ok {
+		return t, false
+	}
+	return h.sumTotals(parts), true
+}
+
+func (h *Host) sumTotals(loops []*stats.Totals) (t stats.Totals) {
 	c := &t.Clients
 	c.Channels, c.Patterns, c.ShardChannels = h.Messages.Count(pubsub.Channel), h.Messages.Count(pubsub.Pattern), h.Messages.Count(pubsub.ShardChannel)
-	for i, l := range Ask(h, (*Loop).totals) {
-		t.Add(&l)
+	for i, l := range loops {
+		if l == nil { // the loop has stopped
+			continue
+		}
+		t.Add(l)
 		if i > 0 {
 			t.OtherReads += l.Traffic.Reads
 			t.OtherWrites += l.Traffic.Writes
 		}
 	}
-	h.observed.totals.Set(t)
 	return t
 }
 
 // totals returns the loop's statistics. It must run on the loop.
-func (l *Loop) totals() stats.Totals {
+func (l *Loop) totals() *stats.Totals {
 	t, census := l.metrics.Totals(), l.recentCensus()
 	t.CommandSums, t.Traffic, t.Responses = l.host.Table.sum(l.metrics.Commands), l.transport.Traffic(), l.timing.Sampled()
 	t.Clients = census.ClientTotals

@@ -60,6 +60,11 @@ func (s *session) isPaused(e *Entry, args [][]byte) bool {
 	return pause.Holds(e.Descriptor) && !s.isReadOnlyScript(e.Descriptor, args)
 }
 
+// MayHaveAdmittedWrites reports whether AwaitAdmittedWrites may have to wait.
+func (c Client) MayHaveAdmittedWrites() bool {
+	return c.s.host.offLoopWrites.Load() != 0 || c.MayConcernAnyLoop(func(l *Loop) bool { return l.permits != 0 })
+}
+
 // AwaitAdmittedWrites returns once the writes that passed the gate before a pause have completed, or the pause has ended. It must
 // not be called on a loop.
 func (h *Host) AwaitAdmittedWrites() {

@@ -1,10 +1,12 @@
 package session
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/internal/platform/workers"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -70,15 +72,97 @@ func Ask[T any](h *Host, collect func(l *Loop) T) []T {
 	return parts
 }
 
+// maxPeekedSessions limits the sessions of other loops that a loop visits itself.
+const maxPeekedSessions = 4096
+
+// peek is Ask without a wait: it borrows the loops, and fails unless all are idle. from is the caller's loop, or nil. collect has
+// the limits of transport.Loop.Borrow, and may have run on some loops after a failure.
+func peek[T any](h *Host, from *Loop, collect func(l *Loop) T) (parts []T, ok bool) {
+	if len(h.loops) > 1 {
+		defer h.Net.HoldMoves()()
+	}
+	if !h.isIdleBeside(from) && from != nil || h.Net.HasMovingConns() {
+		return nil, false
+	}
+	parts = make([]T, len(h.loops))
+	sessions := 0
+	for i, l := range h.loops {
+		if l == from {
+			parts[i] = collect(l)
+			continue
+		}
+		ok = false
+		l.transport.Borrow(func() {
+			sessions += len(l.sessions)
+			if ok = from == nil || sessions <= maxPeekedSessions; ok {
+				parts[i] = collect(l)
+			}
+		})
+		if !ok {
+			return nil, false
+		}
+	}
+	return parts, true
+}
+
+// isIdleBeside reports whether all loops but one sleep.
+func (h *Host) isIdleBeside(own *Loop) bool {
+	return !slices.ContainsFunc(h.loops, func(l *Loop) bool { return l != own && !l.transport.Asleep() })
+}
+
+// Inspect is Gather for a collect that may be repeated, and leaves no work for its loop. If the other loops are idle, it answers to w
+// at once.
+func Inspect[T any](c Client, w *resp.Writer, collect func(l *Loop) T, answer func(parts []T, w *resp.Writer)) {
+	if parts, ok := peek(c.s.host, c.s.loop, collect); ok {
+		answer(parts, w)
+		return
+	}
+	Gather(c, collect, answer)
+}
+
+// MayConcernAnyLoop returns false if it can tell without waking a loop that concerns holds for none. concerns must change nothing.
+func (c Client) MayConcernAnyLoop(concerns func(l *Loop) bool) bool {
+	parts, ok := peek(c.s.host, c.s.loop, concerns)
+	return !ok || slices.Contains(parts, true)
+}
+
 // replyFromPool runs do on a worker of the given pool, and finishes the session's request with the reply that it writes. do gets
 // a copy of args, must not access the session or its loop, and adds the log positions of its writes to wrote. It does not
 // start once cancel is closed.
 func (s *session) replyFromPool(pool *workers.Pool, cancel <-chan struct{}, args [][]byte, do func(args [][]byte, w *resp.Writer), wrote *[]logPosition) {
+	pool.Go(cancel, s.awaitJob(args, do, wrote))
+}
+
+// maxBriefShards is the number of local shards up to which their statistics are quick to collect.
+const maxBriefShards = 8
+
+// replyBriefly is replyFromPool for a read that usually takes microseconds, but may block. While the rest of the node is idle, it runs
+// as a brief job of the loop. There is only one such job, so that those of two loops cannot wait for each other, and a blocked one
+// sends its successors to the pool.
+func (s *session) replyBriefly(pool *workers.Pool, args [][]byte, do func(args [][]byte, w *resp.Writer)) {
+	h, shards := s.host, s.host.Node.Local()
+	isApplying := func(sh *node.Shard) bool {
+		_, active := sh.Group.Applying()
+		return active
+	}
+	isIdle := len(shards) <= maxBriefShards && !slices.ContainsFunc(shards, isApplying) && h.isIdleBeside(s.loop) && !h.Net.HasMovingConns()
+	if !isIdle || pool.Busy() > 0 || !h.hasBriefJob.CompareAndSwap(false, true) {
+		s.replyFromPool(pool, nil, args, do, new([]logPosition))
+		return
+	}
+	s.loop.transport.RunInTurn(s.awaitJob(args, func(args [][]byte, w *resp.Writer) {
+		defer h.hasBriefJob.Store(false)
+		do(args, w)
+	}, new([]logPosition)))
+}
+
+// awaitJob blocks the session, and returns the job that calls do and finishes the request.
+func (s *session) awaitJob(args [][]byte, do func(args [][]byte, w *resp.Writer), wrote *[]logPosition) (job func()) {
 	args = resp.CloneArgs(args)
 	s.req.args = args
 	w := s.host.newWriter(s.resp3)
 	working := s.block(forWork, nil)
-	pool.Go(cancel, func() {
+	return func() {
 		begun := process.Uptime()
 		do(args, w)
 		took := process.Uptime() - begun
@@ -86,5 +170,5 @@ func (s *session) replyFromPool(pool *workers.Pool, cancel <-chan struct{}, args
 			working.answer(func() { s.respond(&s.req, w, took, *wrote...) })
 			w.Reset() // even if the client has disconnected
 		})
-	})
+	}
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -14,11 +15,13 @@ const (
 	watchInterval = 5 * time.Millisecond
 	// maxIdleChecks is the number of checks without any job after which the watchdog sleeps.
 	maxIdleChecks = 100
+	// maxBriefJobs is the number of brief jobs in one turn.
+	maxBriefJobs = 16
 )
 
 // jobs holds a loop's pending jobs and the ownership of the loop.
 type jobs struct {
-	pending []func() // belongs to the loop
+	pending, brief []func() // belong to the loop
 	// state is odd while a job runs. The goroutine that makes it even again owns the loop.
 	state atomic.Uint64
 }
@@ -39,16 +42,41 @@ func (l *Loop) runJobs() (owner bool) {
 		last := len(j.pending) - 1
 		job := j.pending[last]
 		j.pending[last], j.pending = nil, j.pending[:last]
-		running := j.state.Add(1)
-		if w := &l.server.watchdog; !w.awake.Load() && w.awake.CompareAndSwap(false, true) {
-			w.wake <- struct{}{}
-		}
-		job()
-		if !j.state.CompareAndSwap(running, running+1) {
+		if !l.runJob(job) {
 			return false
 		}
 	}
 	return true
+}
+
+// RunInTurn is RunAfterTurn for a brief job, which runs before the output is flushed, as do the functions that it posts. The replies to
+// a pipeline of such jobs thus leave in one write. The job may borrow the loop.
+func (l *Loop) RunInTurn(job func()) { l.jobs.brief = append(l.jobs.brief, job) }
+
+// runBriefJobs is runJobs for the jobs of RunInTurn.
+func (l *Loop) runBriefJobs() (owner bool) {
+	for j, n := &l.jobs, 0; len(j.brief) > 0 && n < maxBriefJobs; n++ {
+		l.runPosted() // the job's borrowing must not overtake these
+		job := j.brief[0]
+		j.brief = slices.Delete(j.brief, 0, 1)
+		l.loan.lend()
+		if !l.runJob(job) {
+			return false
+		}
+		l.loan.reclaim()
+		l.runPosted()
+	}
+	return true
+}
+
+// runJob runs a job under the watchdog, and reports whether the calling goroutine still owns the loop.
+func (l *Loop) runJob(job func()) (owner bool) {
+	running := l.jobs.state.Add(1)
+	if w := &l.server.watchdog; !w.awake.Load() && w.awake.CompareAndSwap(false, true) {
+		w.wake <- struct{}{}
+	}
+	job()
+	return l.jobs.state.CompareAndSwap(running, running+1)
 }
 
 // runWatchdog checks the loops while they run jobs, until the server stops.

@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"io"
+	"runtime"
 	"testing"
 )
 
@@ -73,6 +74,61 @@ func TestWriteNowKeepsTheOrder(t *testing.T) {
 		got := make([]byte, len(want))
 		if _, err := io.ReadFull(client.r, got); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("the client did not receive the bytes in the order of the writes; error %v", err)
+		}
+	})
+}
+
+func TestBriefJobBorrowsItsLoopAndPrecedesTheFlush(t *testing.T) {
+	eachTransport(t, func(t *testing.T, h *house) {
+		client := h.client()
+		conn := receive(t, "the connection", h.conns)
+		loop := conn.Loop()
+		loop.Post(func() {
+			conn.Write([]byte("+first\r\n"))
+			loop.RunInTurn(func() {
+				reply := "+refused\r\n"
+				for !loop.Borrow(func() { reply = "+second\r\n" }) { // the watchdog may have taken the loop over
+					runtime.Gosched()
+				}
+				loop.Post(func() { conn.Write([]byte(reply)) })
+			})
+		})
+		client.expect("+first\r\n+second\r\n")
+	})
+}
+
+func TestBlockedBriefJobDoesNotHoldTheOutput(t *testing.T) {
+	eachTransport(t, func(t *testing.T, h *house) {
+		client, release := h.client(), make(chan struct{})
+		defer close(release)
+		conn := receive(t, "the connection", h.conns)
+		conn.Loop().Post(func() {
+			conn.Write([]byte("+first\r\n"))
+			conn.Loop().RunInTurn(func() { <-release })
+		})
+		client.expect("+first\r\n")
+		client.send("LEN abc\r\n")
+		client.expect(":3\r\n")
+	}, oneLoop)
+}
+
+func TestBorrowerExcludesTheLoop(t *testing.T) {
+	eachTransport(t, func(t *testing.T, h *house) {
+		h.client()
+		loop := receive(t, "the connection", h.conns).Loop()
+		for range 100 {
+			isBorrowed, seen := false, make(chan bool, 1)
+			for !loop.Borrow(func() {
+				isBorrowed = true
+				loop.Post(func() { seen <- isBorrowed })
+				runtime.Gosched()
+				isBorrowed = false
+			}) {
+				runtime.Gosched()
+			}
+			if receive(t, "the posted function", seen) {
+				t.Fatal("the loop has run beside its borrower")
+			}
 		}
 	})
 }

@@ -28,6 +28,7 @@ type Loop struct {
 	tickCount  atomic.Uint64 // ticks so far
 	ended      atomic.Bool
 	jobs       jobs
+	loan       loan
 
 	// The rest belongs to the loop's goroutine.
 	running         []func() // swapped with posted.fns to reuse both slices
@@ -51,7 +52,7 @@ func newLoop(id int, s *Server) (*Loop, error) {
 		return nil, err
 	}
 	l := &Loop{id: id, server: s, poll: p, conns: make(map[uint64]*Conn), now: time.Now()}
-	l.tickFn, l.traffic.wokeAt = l.tick, l.now
+	l.tickFn, l.traffic.wokeAt, l.loan.returned = l.tick, l.now, make(chan struct{}, 1)
 	if b, ok := p.(busyPoller); ok && s.opts.BusyPoll != nil {
 		l.polling.poller, l.polling.stop = b, l.shouldStopPolling
 	}
@@ -98,6 +99,9 @@ func (l *Loop) Post(fn func()) bool {
 
 // run serves the loop until it stops, or until the watchdog gives the loop to another goroutine.
 func (l *Loop) run() {
+	if l.loan.reclaim() { // a brief job has interrupted a turn
+		l.needsTurn = true
+	}
 	for {
 		if len(l.jobs.pending) > 0 {
 			if !l.runJobs() {
@@ -121,6 +125,9 @@ func (l *Loop) run() {
 		l.traffic.Turns++
 		l.runPosted()
 		l.poll.dispatch()
+		if !l.runBriefJobs() {
+			return
+		}
 		l.finishTurn()
 	}
 	l.ended.Store(true)
@@ -147,7 +154,7 @@ func (l *Loop) finishTurn() {
 
 // wait returns when a socket is ready or a function is posted. It reports whether the loop's goroutine had to park.
 func (l *Loop) wait() (parked bool) {
-	if l.needsTurn || l.hasPosted() {
+	if l.needsTurn || len(l.jobs.brief) > 0 || l.hasPosted() {
 		l.poll.collect()
 		l.needsTurn = false
 		l.beginTurn(time.Now(), 0)
@@ -158,7 +165,11 @@ func (l *Loop) wait() (parked bool) {
 	if !l.busyPoll(idleSince) {
 		l.asleep.Store(true) // from here on a post wakes the loop
 		if !l.hasPosted() {
+			l.traffic.isIdle = true
+			l.loan.lend()
 			parked = l.poll.block()
+			l.loan.reclaim()
+			l.traffic.isIdle = false
 		}
 		l.asleep.Store(false)
 	}

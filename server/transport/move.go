@@ -93,11 +93,20 @@ func (c *Conn) successorOn(l *Loop) *Conn {
 func (s *Server) postMove(target *Loop, arrive func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.moveHolds.Load() == 0 && !s.mu.closed && target.Post(arrive)
+	s.movingConns.Add(1)
+	if s.moveHolds.Load() == 0 && !s.mu.closed && target.Post(arrive) {
+		return true
+	}
+	s.movingConns.Add(-1)
+	return false
 }
+
+// HasMovingConns reports whether a connection is between two loops. Any goroutine may call it.
+func (s *Server) HasMovingConns() bool { return s.movingConns.Load() > 0 }
 
 // arrive registers a connection that has moved with its loop.
 func (c *Conn) arrive(attach func() error, newHandler func(*Conn) Handler) {
+	defer c.loop.server.movingConns.Add(-1)
 	c.loop.conns[c.id] = c
 	c.handler = newHandler(c)
 	if err := attach(); err != nil {

@@ -42,6 +42,7 @@ type Server struct {
 	linkMemory   atomic.Int64  // see LinkMemory
 	homeLoops    atomic.Int32  // see Spread
 	busyLoops    atomic.Int32  // see Concentrate
+	movingConns  atomic.Int32  // have left one loop, and not yet arrived at the next
 	moveHolds    atomic.Int64  // see HoldMoves; raised under mu
 	pollingLoops atomic.Int32  // loops that are busy polling
 	wakeups      atomic.Uint64 // posts that found their loop asleep

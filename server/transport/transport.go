@@ -9,6 +9,7 @@
 //	wait for ready sockets or posted functions
 //	run the functions posted from other goroutines
 //	read every ready socket once (at most maxRead bytes) and call Handler.Data
+//	run the jobs of RunInTurn         like those of RunAfterTurn
 //	run the functions posted since
 //	OnTurnEnd                         the owner seals its batches
 //	flush every dirty connection      write its output (writev), change its interest, or close it
@@ -17,8 +18,8 @@
 // The invariants:
 //
 //   - Everything that belongs to a loop's connections happens on its goroutine: all methods of Handler, all methods
-//     of Conn unless noted otherwise. Other goroutines use Loop.Post.
-//   - A loop blocks only in its wait. Sockets are non-blocking. Goroutines that serve a connection hand it
+//     of Conn unless noted otherwise. Other goroutines use Loop.Post, or Loop.Borrow (borrow.go).
+//   - A loop blocks only in its wait, and briefly for a borrower. Sockets are non-blocking. Goroutines that serve a connection hand it
 //     bytes and take bytes, but never hold a lock while they are in a system call.
 //   - Handler.Closed is called exactly once, as the last call, at the end of a turn: never from within another call.
 //   - Whatever a handler does is followed by OnTurnEnd before the loop waits: where a handler is called after it (Closed,

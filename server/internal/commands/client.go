@@ -174,6 +174,10 @@ func clientUnblock(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	}
 	withError := len(args) == 4 && resp.IsWord(args[3], "ERROR")
+	if !c.MayConcernAnyLoop(func(l *session.Loop) bool { return l.HasSession(uint64(id)) }) {
+		w.Int(0)
+		return
+	}
 	session.Gather(c, func(l *session.Loop) bool { return l.Unblock(uint64(id), withError) }, func(parts []bool, w *resp.Writer) {
 		if slices.Contains(parts, true) {
 			w.Int(1)
@@ -287,7 +291,7 @@ func clientList(c session.Client, args [][]byte, w *resp.Writer) {
 	wanted := func(c session.Client) bool {
 		return (kind == "" || kind == c.Type()) && (ids == nil || named[int64(c.ID())])
 	}
-	session.Gather(c, func(l *session.Loop) []clientLine { return describeClients(l, wanted) }, func(parts [][]clientLine, w *resp.Writer) {
+	session.Inspect(c, w, func(l *session.Loop) []clientLine { return describeClients(l, wanted) }, func(parts [][]clientLine, w *resp.Writer) {
 		lines := slices.Concat(parts...)
 		slices.SortFunc(lines, func(a, b clientLine) int { return cmp.Compare(a.id, b.id) })
 		if ids != nil {
@@ -366,7 +370,7 @@ func clientKill(c session.Client, args [][]byte, w *resp.Writer) {
 	if single && k.addr == "" {
 		k.matchesNone = true
 	}
-	session.Gather(c, func(l *session.Loop) int64 { return k.kill(l, c) }, func(parts []int64, w *resp.Writer) {
+	answer := func(parts []int64, w *resp.Writer) {
 		killed := int64(0)
 		for _, n := range parts {
 			killed += n
@@ -383,11 +387,19 @@ func clientKill(c session.Client, args [][]byte, w *resp.Writer) {
 		default:
 			w.Simple(reply.OK)
 		}
-	})
+	}
+	if k.id != 0 && !c.MayConcernAnyLoop(func(l *session.Loop) bool { return l.HasSession(k.id) }) {
+		answer(nil, w)
+		return
+	}
+	session.Gather(c, func(l *session.Loop) int64 { return k.kill(l, c) }, answer)
 }
 
 // kill closes the loop's matching clients, except asking, and returns their number.
 func (k *killFilter) kill(l *session.Loop, asking session.Client) int64 {
+	if k.id != 0 && !l.HasSession(k.id) {
+		return 0
+	}
 	return l.CloseClients(func(c session.Client) bool { return c != asking && k.matches(c) })
 }
 

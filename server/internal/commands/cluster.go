@@ -441,9 +441,19 @@ func parseSlot(arg []byte, w *resp.Writer, rangeError string) (slot uint16, ok b
 }
 
 func clusterCountKeys(c session.Client, args [][]byte, w *resp.Writer) {
-	if _, ok := parseSlot(args[2], w, "ERR Invalid slot"); ok {
-		readSlot(c, command.CountKeysInSlot, args)
+	slot, ok := parseSlot(args[2], w, "ERR Invalid slot")
+	if !ok {
+		return
 	}
+	sh := replicaOfSlot(c.Host().Node, slot)
+	if sh != nil && sh.Use() {
+		defer sh.Unuse()
+		if count, ok := sh.Engine.Keys().TryCountInSlot(0, slot); ok {
+			w.Int(count)
+			return
+		}
+	}
+	readSlot(c, sh, command.CountKeysInSlot, args, false)
 }
 
 func clusterGetKeys(c session.Client, args [][]byte, w *resp.Writer) {
@@ -455,21 +465,30 @@ func clusterGetKeys(c session.Client, args [][]byte, w *resp.Writer) {
 	case slot < 0 || slot >= front.Slots || count < 0:
 		w.Error("ERR Invalid slot or number of keys")
 	default:
-		readSlot(c, command.GetKeysInSlot, args)
+		readSlot(c, replicaOfSlot(c.Host().Node, uint16(slot)), command.GetKeysInSlot, args, count <= maxBriefSlotKeys)
 	}
 }
 
-// readSlot answers COUNTKEYSINSLOT or GETKEYSINSLOT on a worker, by running row on the local replica of the slot's
-// shard.
-func readSlot(c session.Client, desc *command.Command, args [][]byte) {
-	n := c.Host().Node
-	slot, _ := value.ParseInt(args[2]) // validated by the caller
-	c.Slowly(args, func(args [][]byte, w *resp.Writer) {
-		r := n.Routing.Load()
-		sh := r.Sole
-		if sh == nil {
-			sh = r.Owners[r.Slots[slot]].Local
-		}
+// maxBriefSlotKeys is the number of keys in memory that a brief read of a slot may list.
+const maxBriefSlotKeys = 256
+
+// replicaOfSlot returns the local replica of a slot's shard, or nil.
+func replicaOfSlot(n *node.Node, slot uint16) *node.Shard {
+	r := n.Routing.Load()
+	if r.Sole != nil {
+		return r.Sole
+	}
+	return r.Owners[r.Slots[slot]].Local
+}
+
+// readSlot answers COUNTKEYSINSLOT or GETKEYSINSLOT by running desc on sh, the result of replicaOfSlot. visitsFew is set if
+// it visits only a few keys.
+func readSlot(c session.Client, sh *node.Shard, desc *command.Command, args [][]byte, visitsFew bool) {
+	run := c.Slowly
+	if sh == nil || visitsFew && sh.Engine.Keys().AllWarm() {
+		run = c.Briefly
+	}
+	run(args, func(args [][]byte, w *resp.Writer) {
 		err := node.ErrShardGone // this node has no keys of the slot
 		if sh != nil {
 			_, err = sh.Read(engine.Call{Descriptor: desc, Args: args}, engine.ReadOptions{}, w)

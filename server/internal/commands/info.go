@@ -143,32 +143,32 @@ func (f *infoSnapshot) commands() []stats.CommandStat {
 func (p *Process) info(c session.Client, args [][]byte, _ *resp.Writer) {
 	db, _ := metadata.FindDatabase(c.Host().Node.Databases(), c.DB())
 	srv, viewer := c.Host(), infoViewer{c.Port(), c.IsSecure(), c.User(), db.Policy}
-	c.Observe(args, func(args [][]byte, w *resp.Writer) {
-		wanted := make([]string, len(args)-1)
-		for i, a := range args[1:] {
-			wanted[i] = string(a)
-		}
-		w.Verbatim("txt", p.renderInfo(srv, wanted, viewer))
-	})
+	sections := infoSections
+	if viewer.port == session.SentinelPort {
+		sections = sentinelInfoSections
+	}
+	list := selectSections(sections, args[1:])
+	render := func(_ [][]byte, w *resp.Writer) { w.Verbatim("txt", p.renderInfo(srv, list, viewer)) }
+	// Further sections wait for the loops, and the keys of several shards are counted by other nodes.
+	if slices.ContainsFunc(list, func(s *infoSection) bool { return s.extra || s.bulky }) || srv.Node.Routing.Load().Sharded() {
+		c.Observe(args, render)
+	} else {
+		c.ObserveBriefly(args, render)
+	}
 }
 
 // Figures returns the text of INFO everything, followed by CLUSTER INFO in cluster mode. It must not be called on a
 // loop.
 func (p *Process) Figures(h *session.Host) string {
-	text := p.renderInfo(h, []string{"everything"}, infoViewer{})
+	text := p.renderInfo(h, selectSections(infoSections, [][]byte{[]byte("everything")}), infoViewer{})
 	if h.Node.Clustered {
 		text += "\r\n# Cluster Info\r\n" + clusterInfoText(h, true) // the metric shows any slot without a leader
 	}
 	return text
 }
 
-// renderInfo returns the text of the INFO sections named in wanted. It must not be called on a loop.
-func (p *Process) renderInfo(h *session.Host, wanted []string, viewer infoViewer) string {
-	sections := infoSections
-	if viewer.port == session.SentinelPort {
-		sections = sentinelInfoSections
-	}
-	list := selectSections(sections, wanted)
+// renderInfo returns the text of INFO sections. It must not be called on a loop.
+func (p *Process) renderInfo(h *session.Host, list []*infoSection, viewer infoViewer) string {
 	if len(list) == 0 {
 		return ""
 	}
@@ -180,20 +180,19 @@ func (p *Process) renderInfo(h *session.Host, wanted []string, viewer infoViewer
 		if i > 0 {
 			b.WriteString("\r\n")
 		}
-		b.WriteString("# " + s.name + "\r\n")
+		b.end(append(append(b.AvailableBuffer(), "# "...), s.name...))
 		s.write(f, b)
 	}
 	return b.String()
 }
 
 // selectSections returns the sections that the arguments of INFO request, in output order.
-func selectSections(sections []infoSection, wanted []string) []infoSection {
+func selectSections(sections []infoSection, wanted [][]byte) (list []*infoSection) {
 	if len(wanted) == 0 {
-		wanted = []string{"default"}
+		wanted = [][]byte{[]byte("default")}
 	}
-	list := make([]infoSection, 0, len(sections))
-	for _, s := range sections {
-		if slices.ContainsFunc(wanted, s.matches) {
+	for i := range sections {
+		if s := &sections[i]; slices.ContainsFunc(wanted, s.matches) {
 			list = append(list, s)
 		}
 	}
@@ -201,14 +200,15 @@ func selectSections(sections []infoSection, wanted []string) []infoSection {
 }
 
 // matches reports whether an argument of INFO selects the section.
-func (s infoSection) matches(word string) bool {
-	switch strings.ToLower(word) {
-	case "default":
+func (s *infoSection) matches(word []byte) bool {
+	is := func(name string) bool { return len(word) == len(name) && strings.EqualFold(string(word), name) }
+	switch {
+	case is("default"):
 		return !s.extra && !s.bulky
-	case "all", "everything":
+	case is("all"), is("everything"):
 		return !s.bulky
 	}
-	return strings.EqualFold(word, s.name) || s.alias != "" && strings.EqualFold(word, s.alias)
+	return is(s.name) || s.alias != "" && is(s.alias)
 }
 
 // infoText builds the text of INFO. Its methods append "name:value" lines.
@@ -259,7 +259,8 @@ func (b *infoText) flag(name string, on bool) {
 // size writes a byte count as two fields: name with the number, and name_human with a unit.
 func (b *infoText) size(name string, n int64) {
 	b.int(name, n)
-	b.text(name+"_human", humanSize(n))
+	b.WriteString(name)
+	b.text("_human", humanSize(n))
 }
 
 // status writes "ok" or "err".
@@ -269,6 +270,10 @@ func (b *infoText) status(name string, ok bool) {
 		return
 	}
 	b.text(name, "err")
+}
+
+func percentage(part, whole int64) string {
+	return strconv.FormatFloat(100*ratio(part, whole), 'f', 2, 64) + "%"
 }
 
 // seconds returns d in whole seconds, rounded down.
@@ -414,11 +419,11 @@ func infoMemory(f *infoSnapshot, b *infoText) {
 	b.size("used_memory", m.Used)
 	b.size("used_memory_rss", m.RSS)
 	b.size("used_memory_peak", m.Peak)
-	b.text("used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*ratio(m.Used, m.Peak)))
+	b.text("used_memory_peak_perc", percentage(m.Used, m.Peak))
 	b.int("used_memory_overhead", m.Used-m.Dataset)
 	b.int("used_memory_startup", m.Startup)
 	b.int("used_memory_dataset", m.Dataset)
-	b.text("used_memory_dataset_perc", fmt.Sprintf("%.2f%%", 100*ratio(m.Dataset, m.Used)))
+	b.text("used_memory_dataset_perc", percentage(m.Dataset, m.Used))
 	b.int("allocator_allocated", fromSystem-fragmented)
 	b.int("allocator_active", fromSystem)
 	b.int("allocator_resident", m.RSS)
@@ -466,12 +471,12 @@ func infoMemory(f *infoSnapshot, b *infoText) {
 // infoTables writes the memory of the tables that clients can grow.
 func infoTables(f *infoSnapshot, b *infoText) {
 	u := f.host.Node.TableUsage()
-	var kinds []string
-	for kind := range tables.NumKinds {
-		kinds = append(kinds, fmt.Sprintf("%s=%d", kind, u.ByKind[kind]))
-	}
 	b.int("larder_client_tables", u.Total)
-	b.text("larder_client_tables_by_kind", strings.Join(kinds, ","))
+	field := b.begin("larder_client_tables_by_kind")
+	for kind := range tables.NumKinds {
+		field = append(strconv.AppendInt(append(append(field, kind.String()...), '='), u.ByKind[kind], 10), ',')
+	}
+	b.end(field[:len(field)-1])
 	b.int("larder_client_table_limit", u.Limit)
 }
 

@@ -2,11 +2,10 @@ package commands
 
 import (
 	"fmt"
-	"os"
 	"strings"
 
-	"github.com/larder-db/larder/internal/sys/cgroup"
 	"github.com/larder-db/larder/server/internal/observe/waits"
+	"github.com/larder-db/larder/server/session"
 )
 
 // infoWaitStats writes the response times and their waits. It needs no loop and no shard.
@@ -20,7 +19,7 @@ func infoWaitStats(f *infoSnapshot, b *infoText) {
 		fmt.Fprintf(b, "waitstat_%s:usec=%.0f,forwarded_usec=%.0f\r\n", w, 1e6*stats.Waited[w], 1e6*stats.Forwarded[w])
 	}
 	b.histogram("larder_scheduling_latency", new(waits.SchedulingLatency()))
-	b.int("larder_cpu_throttled_usec", cgroup.ThrottledTime(os.DirFS("/")).Microseconds())
+	b.int("larder_cpu_throttled_usec", session.ThrottledTime.Get().Microseconds())
 }
 
 // histogram writes two fields: name with a summary, and name_buckets with the counts of the buckets that are not empty, by

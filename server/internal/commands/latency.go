@@ -178,7 +178,7 @@ func summarizeEvent(d *node.Delays, b *strings.Builder, event string) {
 }
 
 // latencyHistogram implements LATENCY HISTOGRAM for the given commands, or for all commands that have been timed.
-func latencyHistogram(c session.Client, args [][]byte, _ *resp.Writer) {
+func latencyHistogram(c session.Client, args [][]byte, w *resp.Writer) {
 	t := c.Host().Table
 	var wanted []int
 	if len(args) == 2 {
@@ -198,7 +198,7 @@ func latencyHistogram(c session.Client, args [][]byte, _ *resp.Writer) {
 			wanted = append(wanted, e.ID)
 		}
 	}
-	session.Gather(c, func(l *session.Loop) map[int]*stats.CommandStat { return l.TimedCommands(wanted) }, func(parts []map[int]*stats.CommandStat, w *resp.Writer) {
+	session.Inspect(c, w, func(l *session.Loop) map[int]*stats.CommandStat { return l.TimedCommands(wanted) }, func(parts []map[int]*stats.CommandStat, w *resp.Writer) {
 		sums := map[int]*stats.CommandStat{}
 		for _, part := range parts {
 			for id, c := range part {

@@ -3,6 +3,7 @@ package commands
 import (
 	"fmt"
 	"runtime/debug"
+	"strconv"
 	"strings"
 
 	"github.com/larder-db/larder/engine/reply"
@@ -13,19 +14,15 @@ import (
 
 // humanSize formats a byte count like the _human fields of INFO, such as "1.50M".
 func humanSize(n int64) string {
-	const unit = 1024
-	switch f := float64(n); {
-	case n < unit:
-		return fmt.Sprintf("%dB", n)
-	case n < unit*unit:
-		return fmt.Sprintf("%.2fK", f/unit)
-	case n < unit*unit*unit:
-		return fmt.Sprintf("%.2fM", f/unit/unit)
-	case n < unit*unit*unit*unit:
-		return fmt.Sprintf("%.2fG", f/unit/unit/unit)
-	default:
-		return fmt.Sprintf("%.2fT", f/unit/unit/unit/unit)
+	const unit, suffixes = 1024, "KMGT"
+	if n < unit {
+		return strconv.FormatInt(n, 10) + "B"
 	}
+	f, i := float64(n)/unit, 0
+	for ; f >= unit && i < len(suffixes)-1; i++ {
+		f /= unit
+	}
+	return strconv.FormatFloat(f, 'f', 2, 64) + suffixes[i:i+1]
 }
 
 // ratio returns a/b, or 0 if b is 0.
@@ -38,9 +35,9 @@ func ratio(a, b int64) float64 {
 
 func memoryStats(c session.Client, args [][]byte, _ *resp.Writer) {
 	srv := c.Host()
-	c.Slowly(args, func(_ [][]byte, w *resp.Writer) {
+	c.ObserveBriefly(args, func(_ [][]byte, w *resp.Writer) {
 		m := srv.Node.Memory()
-		m.Clients = int64(srv.Totals().Clients.Memory) + srv.Net.LinkMemory()
+		m.Clients = int64(srv.ObservedTotals().Clients.Memory) + srv.Net.LinkMemory()
 		writeMemoryStats(m, w)
 	})
 }
@@ -87,7 +84,7 @@ const frontFragmentationThreshold = 1.5
 
 func memoryDoctor(c session.Client, args [][]byte, _ *resp.Writer) {
 	srv := c.Host()
-	c.Slowly(args, func(_ [][]byte, w *resp.Writer) {
+	c.ObserveBriefly(args, func(_ [][]byte, w *resp.Writer) {
 		m, limit := srv.Node.Memory(), srv.Config.Load().MaxMemory.Bytes
 		var found []string
 		if limit > 0 && m.RSS > limit+limit/4+100<<20 {
@@ -108,7 +105,7 @@ func memoryDoctor(c session.Client, args [][]byte, _ *resp.Writer) {
 
 func memoryMallocStats(c session.Client, args [][]byte, _ *resp.Writer) {
 	srv := c.Host()
-	c.Slowly(args, func(_ [][]byte, w *resp.Writer) {
+	c.ObserveBriefly(args, func(_ [][]byte, w *resp.Writer) {
 		m := srv.Node.Memory()
 		w.Verbatim("txt", fmt.Sprintf("front: resident %d, live %d, dirty %d, segments %d, entries %d\nblock cache: %d\nGo: heap objects %d, from the system %d\n",
 			m.Front, m.Keys.Live, m.Keys.DirtyBytes, m.Keys.Segments, m.Keys.Entries, m.Cache, m.Heap, m.Runtime))

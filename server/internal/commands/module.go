@@ -1,7 +1,7 @@
 package commands
 
 import (
-	"fmt"
+	"strconv"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/resp"
@@ -48,7 +48,8 @@ func writeModules(w *resp.Writer) {
 
 func infoModules(_ *infoSnapshot, b *infoText) {
 	for _, m := range builtInModules {
-		b.text("module", fmt.Sprintf("name=%s,ver=%d,api=1,filters=0,usedby=[],using=[],options=[]", m.name, m.version))
+		field := append(append(append(b.begin("module"), "name="...), m.name...), ",ver="...)
+		b.end(append(strconv.AppendInt(field, int64(m.version), 10), ",api=1,filters=0,usedby=[],using=[],options=[]"...))
 	}
 }
 

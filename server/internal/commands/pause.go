@@ -36,7 +36,11 @@ func clientPause(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error("ERR timeout is out of range")
 	default:
 		c.Host().Pause(mode, time.Duration(millis)*time.Millisecond)
-		c.Work(c.Host().AwaitAdmittedWrites, func(w *resp.Writer) { w.Simple(reply.OK) })
+		if c.MayHaveAdmittedWrites() {
+			c.Work(c.Host().AwaitAdmittedWrites, func(w *resp.Writer) { w.Simple(reply.OK) })
+		} else {
+			w.Simple(reply.OK)
+		}
 	}
 }
 

@@ -82,8 +82,8 @@ func (c *Counters) SampleRates(now time.Time, counts Rated) {
 }
 
 // Totals returns a copy of the counters. It leaves the commands, the traffic, the clients and the response times to the caller.
-func (c *Counters) Totals() Totals {
-	t := Totals{
+func (c *Counters) Totals() *Totals {
+	t := &Totals{
 		Lookups: c.lookups, Fetched: c.Fetched, Forwarded: c.forwarded,
 		LeaseReads: c.LeaseReads, ColdReads: c.ColdReads, Reads: c.Reads, PerSecond: c.rates.perSecond(),
 	}

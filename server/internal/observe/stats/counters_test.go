@@ -44,8 +44,8 @@ func TestTotalsAddUpLoops(t *testing.T) {
 	s := c.Commands[1]
 	s.Add(&c.Commands[1])
 	c.Reset()
-	for _, part := range []Totals{part, part, c.Totals()} {
-		sum.Add(&part)
+	for _, part := range []*Totals{part, part, c.Totals()} {
+		sum.Add(part)
 	}
 	if sum.Calls != 2 || s.Failed != 2 || s.Timed() != 2 || sum.Hits != 4 || sum.Lookups[3] != (Lookups{4, 2}) || sum.Fetched.Stale != 2 {
 		t.Errorf("the sum has %d calls, %+v, %d hits, %+v and %+v; want twice the loop's counts", sum.Calls, s, sum.Hits, sum.Lookups[3], sum.Fetched)

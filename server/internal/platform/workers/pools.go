@@ -9,6 +9,7 @@
 package workers
 
 import (
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -116,7 +117,17 @@ func (p *Pool) Do(cancel <-chan struct{}, job func()) {
 	}
 	defer p.Release()
 	cpus.WakeMonitor()
+	growStack()
 	job()
+}
+
+// growStack gives a new goroutine the stack that most jobs need. Growing it in steps, under many frames, takes a quarter of a short
+// job's time; see the step CLUSTER GETKEYSINSLOT of the benchmark commands.
+//
+//go:noinline
+func growStack() {
+	var frame [20 << 10]byte
+	runtime.KeepAlive(&frame)
 }
 
 // TryGo starts job if a slot is free, and reports whether it did.

@@ -110,16 +110,18 @@ func fillDiskAndRecover(t *testing.T, s *nodes.Server, makeRoom func()) {
 	t.Helper()
 	s.Start()
 	conn := connect(t, s)
-	random := make([]byte, 3000) // incompressible
-	rand.NewChaCha8([32]byte{}).Read(random)
-	value := string(random)
+	value := func(i int) string { // incompressible, also with a shared dictionary
+		random := make([]byte, 3000)
+		_, _ = rand.NewChaCha8([32]byte{byte(i), byte(i >> 8)}).Read(random)
+		return string(random)
+	}
 	acknowledged := 0
 	var outcome string
 	for ; outcome == ""; acknowledged++ {
 		if acknowledged == 50_000 {
 			t.Fatalf("50000 writes of 3000 bytes were acknowledged on a small disk")
 		}
-		conn.enqueue("SET", fmt.Sprint("full:", acknowledged), value)
+		conn.enqueue("SET", fmt.Sprint("full:", acknowledged), value(acknowledged))
 		err := conn.flush()
 		reply := ""
 		if err == nil {
@@ -143,7 +145,7 @@ func fillDiskAndRecover(t *testing.T, s *nodes.Server, makeRoom func()) {
 		if !strings.HasPrefix(outcome, "-MISCONF ") && !strings.HasPrefix(outcome, "-OOM ") {
 			t.Errorf("SET on a full disk returned %q, want MISCONF or OOM", outcome)
 		}
-		if reply := conn.do(t, "GET", "full:0"); reply != bulk(value) {
+		if reply := conn.do(t, "GET", "full:0"); reply != bulk(value(0)) {
 			t.Errorf("GET on a full disk returned %s, want the stored value", shorten(reply))
 		}
 		s.Kill()
@@ -155,8 +157,8 @@ func fillDiskAndRecover(t *testing.T, s *nodes.Server, makeRoom func()) {
 	s.Start()
 	conn = connect(t, s)
 	for i := range acknowledged {
-		if reply := conn.do(t, "GET", fmt.Sprint("full:", i)); reply != bulk(value) {
-			t.Fatalf("acknowledged write %d of %d reads as %s, want %s", i, acknowledged, shorten(reply), shorten(value))
+		if reply := conn.do(t, "GET", fmt.Sprint("full:", i)); reply != bulk(value(i)) {
+			t.Fatalf("acknowledged write %d of %d reads as %s, want %s", i, acknowledged, shorten(reply), shorten(value(i)))
 		}
 	}
 	conn.want(t, "+OK\r\n", "SET", "again", "writable")

@@ -1,6 +1,8 @@
 package simulation
 
 import (
+	"errors"
+	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -37,6 +39,7 @@ func TestDelayedPopDoesNotClaimThatTheListIsEmpty(t *testing.T) {
 		n := r.Members[0]
 		r.expect("1", "RPUSH", "first", "job")
 		r.expect("1", "RPUSH", "second", "job")
+		r.expect("OK", "DEBUG", "RELOAD") // pops of keys in memory would join a batch
 		ahead, behind := r.dialStrict(n, "ahead"), r.dialStrict(n, "behind")
 		undo := sync.OnceFunc((&slowness{syncs: hang}).apply([]*Node{n}, hang))
 		var popping sync.WaitGroup
@@ -50,5 +53,24 @@ func TestDelayedPopDoesNotClaimThatTheListIsEmpty(t *testing.T) {
 		}
 		undo()
 		r.expect("1", "LLEN", "second")
+	})
+}
+
+func TestPopInAStalledBatchLosesNoElement(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 1, 1)
+		r.start()
+		n := r.Members[0]
+		r.expect("1", "RPUSH", "jobs", "job")
+		worker := r.dialStrict(n, "worker")
+		undo := (&slowness{syncs: hang}).apply([]*Node{n}, hang)
+		replies, err := worker.Do(time.Minute, []string{"BLPOP", "jobs", "0.1"})
+		undo()
+		if !errors.Is(err, io.EOF) {
+			t.Errorf("BLPOP returned %v and error %v, want a closed connection", replies, err)
+		}
+		r.expect("OK", "SET", "behind", "the pop")
+		time.Sleep(time.Second)
+		r.expect("1", "LLEN", "jobs")
 	})
 }

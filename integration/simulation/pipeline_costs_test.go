@@ -245,6 +245,9 @@ func (a *stopAudit) record(name, request string, route pipelineRoute, cost pipel
 	} else if testing.Verbose() {
 		a.t.Logf("%s: %.100q on %s: %v", name, request, route.role, cost)
 	}
+	if slices.Contains(stoppingRequests, name) {
+		time.Sleep(time.Second) // the entries that confirm pops must not count for the next request
+	}
 }
 
 // pipelineRoute is a node through which a pipeline is sent, and the highest cost of one that is not stopped.

@@ -110,7 +110,7 @@ func TestShrinkKeepsOnlyTheCause(t *testing.T) {
 
 func TestSeedsDrawEveryPairOfFeatures(t *testing.T) {
 	var sets []FeatureSet
-	for _, seed := range largeSeeds(5000) {
+	for _, seed := range largeSeeds(10_000) {
 		set, err := DrawFeatures(seed, "")
 		check(t, err)
 		if set.hasConflict() || slices.ContainsFunc(set.list(), func(f feature) bool { return !set.hasAll(f.needs) }) {

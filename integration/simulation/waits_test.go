@@ -99,6 +99,8 @@ var waitCases = []struct {
 		s.client("EVAL " + coldScript + " 1 counter")
 	}, `Long command: EVAL on "counter" from \S+ "victim"`},
 	{"busy workers", "cpu", true, func(s *waitScene) {
+		_, err := s.leader.Command("DEBUG", "POPULATE", "5000") // KEYS of a small database needs no worker
+		check(s.t, err)
 		s.stall(slowness{syncs: hang}, s.leader)
 		for range 64 {
 			s.inBackground(s.leader, "DB.CONFIG", "1", "REDELIVER", "yes") // a worker waits for its commit

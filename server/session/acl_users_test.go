@@ -77,19 +77,20 @@ func TestChangeOfOneUserCopiesNoOthers(t *testing.T) {
 		}
 		replace(h.Accounts.List, users...)
 		named := func() []*acl.User { return h.Accounts.ListNamed([]string{"tenant1x"}) }
-		least := math.MaxInt // some rounds include a checkpoint
-		for range 20 {
-			var before, after runtime.MemStats
-			runtime.ReadMemStats(&before)
-			replace(named, user("tenant1x"))
-			replace(named)
-			runtime.ReadMemStats(&after)
-			least = min(least, int(after.TotalAlloc-before.TotalAlloc)/2)
+		least := [2]int{math.MaxInt, math.MaxInt} // on a busy machine, most changes coincide with a checkpoint
+		for range 40 {
+			for i, users := range [][]*acl.User{{user("tenant1x")}, nil} {
+				var before, after runtime.MemStats
+				runtime.ReadMemStats(&before)
+				replace(named, users...)
+				runtime.ReadMemStats(&after)
+				least[i] = min(least[i], int(after.TotalAlloc-before.TotalAlloc))
+			}
 		}
 		if got := h.Accounts.Len(); got != count+1 {
 			t.Fatalf("there are %d users, want %d", got, count+1)
 		}
-		return least
+		return (least[0] + least[1]) / 2
 	}
 	base := allocated(few)
 	if perUser := (allocated(many) - base) / (many - few); perUser > maxBytesPerUser {

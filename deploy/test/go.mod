@@ -3,8 +3,8 @@ module github.com/larder-db/larder/deploy/test
 go 1.27.0
 
 require (
-	github.com/chromedp/cdproto v0.162.8
-	github.com/chromedp/chromedp v0.25.0
+	github.com/chromedp/cdproto v0.162.11
+	github.com/chromedp/chromedp v0.25.3
 	github.com/johannesboyne/gofakes3 v1.4.0
 	helm.sh/helm/v4 v4.3.3
 	k8s.io/api v0.38.0

@@ -159,7 +159,7 @@ var differences = map[string]commandNote{
 	"save":                     {"durability", "takes a checkpoint; writes no RDB file"},
 	"scan":                     {"keys-and-databases", "returns each key exactly once; cursors survive restarts"},
 	"select":                   {"", "at most 128 databases"},
-	"set":                      {"time", "`PXAT` in the past leaves no key; supports `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE` (Redis 8.4)"},
+	"set":                      {"keys-and-databases", "`PXAT` in the past leaves no key; supports `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE` (Redis 8.4)"},
 	"setbit":                   {"transactions", "counts as modifying a watched key even if the bit does not change"},
 	"shutdown":                 {"durability", "`NOSAVE` loses no data"},
 	"slaveof":                  {"several-nodes", "only on a leader that has no keys"},

@@ -24,7 +24,7 @@ const (
 	// defaultNearby is above the round trips within a data center, and below those between two.
 	defaultNearby = 250 * time.Microsecond
 	// nearbyLength is how long a follower counts as nearby after a short round trip. Load lengthens some, but distance all.
-	nearbyLength = 2 * time.Second
+	nearbyLength = time.Minute
 )
 
 // RequestReleases makes this follower learn of commits without waiting for its leader, for about a second. It is cheap enough for

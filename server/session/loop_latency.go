@@ -58,8 +58,8 @@ func (ls *loopShard) mayCommitInline(b *batch) bool {
 	return b.commands.EntrySize() <= maxInlineBytes
 }
 
-// BusyPoll returns how long an idle loop may poll for requests: the value of busy-poll, or 0 if the loop has handed
-// work to other goroutines. It is the transport's BusyPoll callback.
+// BusyPoll returns how long an idle loop may poll for requests: the value of busy-poll, or 0 if other goroutines have
+// work to do for the loop. It is the transport's BusyPoll callback.
 func (h *Host) BusyPoll(tl *transport.Loop) time.Duration {
 	l := h.loops[tl.ID()]
 	beganWait := l.waitIDAtIdle != l.lastWaitID
@@ -68,9 +68,15 @@ func (h *Host) BusyPoll(tl *transport.Loop) time.Duration {
 		return 0
 	}
 	for _, ls := range l.shards {
-		if ls != nil && (ls.inFlight > 0 || ls.confirmingBatch != nil) {
+		if ls != nil && (ls.inFlight > 0 || ls.confirmingBatch != nil || ls.dependsOnLinks()) {
 			return 0
 		}
 	}
 	return h.Config.Load().BusyPoll
+}
+
+// dependsOnLinks reports whether requests to the shard need messages from other nodes. Their readers would wait for the P of a polling loop.
+func (ls *loopShard) dependsOnLinks() bool {
+	g := ls.shard.Group
+	return !g.ServesAlone() && (ls.open != nil || !g.LeaseReads())
 }

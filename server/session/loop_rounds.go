@@ -13,7 +13,7 @@ func (ls *loopShard) noteAnswered(b *batch) {
 	ls.schedule.Complete(now, now-b.proposedAt, len(b.pending))
 	for i := range b.pending {
 		if s := b.pending[i].session; s != ls.loop.discard && s.unfinished() == 0 {
-			ls.schedule.Answered(&s.returns)
+			ls.schedule.Answered(&s.returns, s.origin != nil)
 		}
 	}
 }

@@ -6,9 +6,10 @@
 //
 // # Invariants
 //
-//   - A batch is held only for clients that have recently returned within the time of a commit. Others cause no delay.
-//   - A batch is held for at most the time of the previous commit, and maxHold. A client that returns at once is therefore no slower than
-//     in two groups.
+//   - A batch is held only for clients that have recently returned within the time of a commit. Others cause no delay. The client of
+//     another node has that time again for the round trip between the nodes, which a commit includes too.
+//   - A batch is held for at most that long, and maxHold. Among the clients of one node, one that returns at once is therefore no slower
+//     than in two groups.
 //   - The owner's timer may be late by more than that. Holds then pause, so that they lose at most a hundredth of the time to it.
 //
 // Times are uptimes. Only the loop's goroutine may call the methods.
@@ -22,7 +23,7 @@ const (
 	lateReturnCost         = 2
 	// maxCalls is the size of a batch beyond which the next one is not held. Its clients then take so long to return that the
 	// CPUs are better used by two groups.
-	maxCalls = 32
+	maxCalls = 64
 	// maxHold keeps other clients from paying twice for a commit that a script or a stalled disk has delayed.
 	maxHold = 5 * time.Millisecond
 	// pauseFactor is the length of a pause, relative to the time by which a hold has overrun its limit.
@@ -41,27 +42,37 @@ type Client struct {
 // Schedule is the state of one loop and shard. The zero value holds no batch.
 type Schedule struct {
 	round       uint64
-	awaited     int           // clients of this round
-	dueAt       time.Duration // when they are late
+	awaited     int // clients of this round
+	completedAt time.Duration
+	took        time.Duration // the last commit
+	dueAt       time.Duration // when all awaited clients are late
 	pausedUntil time.Duration
 	isHolding   bool
 }
 
 // Complete begins a round, because a batch with the given number of calls has been committed. took is the time for that.
 func (s *Schedule) Complete(now, took time.Duration, calls int) {
-	s.round, s.awaited, s.dueAt, s.isHolding = s.round+1, 0, now+min(took, maxHold), false
+	s.round, s.awaited, s.completedAt, s.took, s.dueAt, s.isHolding = s.round+1, 0, now, took, now, false
 	if calls > maxCalls {
-		s.pausedUntil = max(s.pausedUntil, s.dueAt)
+		s.pausedUntil = max(s.pausedUntil, s.deadline(true))
 	}
 }
 
+// deadline returns when a client of this round is late.
+func (s *Schedule) deadline(isForwarded bool) time.Duration {
+	if isForwarded {
+		return s.completedAt + min(2*s.took, maxHold)
+	}
+	return s.completedAt + min(s.took, maxHold)
+}
+
 // Answered records that a client of the completed batch has all its replies.
-func (s *Schedule) Answered(c *Client) {
+func (s *Schedule) Answered(c *Client, isForwarded bool) {
 	if c.answeredBy == s && c.round == s.round {
 		return
 	}
-	if c.answeredBy, c.round, c.dueAt = s, s.round, s.dueAt; c.score >= awaitedScore {
-		s.awaited++
+	if c.answeredBy, c.round, c.dueAt = s, s.round, s.deadline(isForwarded); c.score >= awaitedScore {
+		s.awaited, s.dueAt = s.awaited+1, max(s.dueAt, c.dueAt)
 	}
 }
 

@@ -10,7 +10,8 @@ const commit = time.Millisecond
 // loop drives a schedule as an event loop does.
 type loop struct {
 	Schedule
-	now time.Duration
+	now         time.Duration
+	isForwarded bool // all clients
 }
 
 // answer commits a batch of the clients.
@@ -18,7 +19,7 @@ func (l *loop) answer(clients ...*Client) {
 	l.now += commit
 	l.Complete(l.now, commit, len(clients))
 	for _, c := range clients {
-		l.Answered(c)
+		l.Answered(c, l.isForwarded)
 	}
 }
 
@@ -35,16 +36,19 @@ func (l *loop) repeat(rounds int, away time.Duration, clients ...*Client) {
 
 func TestBatchIsHeldOnlyForPromptClients(t *testing.T) {
 	for _, c := range []struct {
-		name   string
-		rounds int
-		away   time.Duration
-		want   time.Duration
+		name        string
+		isForwarded bool
+		rounds      int
+		away        time.Duration
+		want        time.Duration
 	}{
-		{"a client that returns at once", awaitedScore, commit / 10, commit},
-		{"a client with a few writes in a row", awaitedScore - 1, commit / 10, 0},
-		{"a client that works between its writes", 100, commit + 1, 0},
+		{"a client that returns at once", false, awaitedScore, commit / 10, commit},
+		{"a client with a few writes in a row", false, awaitedScore - 1, commit / 10, 0},
+		{"a client that works between its writes", false, 100, commit + 1, 0},
+		{"a client of another node", true, awaitedScore, commit + 1, 2 * commit},
+		{"a client of another node that works between its writes", true, 100, 2*commit + 1, 0},
 	} {
-		var l loop
+		l := loop{isForwarded: c.isForwarded}
 		var client, other Client
 		l.repeat(c.rounds, c.away, &client)
 		l.answer(&client, &client)
@@ -115,7 +119,7 @@ func TestSlowCommitCausesNoLongHold(t *testing.T) {
 	var client Client
 	l.repeat(100, 0, &client)
 	l.Complete(l.now, time.Minute, 1)
-	if l.Answered(&client); l.Hold(l.now) != maxHold {
+	if l.Answered(&client, true); l.Hold(l.now) != maxHold {
 		t.Errorf("the batch is held for %v, want %v", l.Hold(l.now), maxHold)
 	}
 }

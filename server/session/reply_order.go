@@ -78,6 +78,11 @@ func (s *session) writer() *resp.Writer {
 
 // sendReply sends a reply once all earlier calls are answered.
 func (s *session) sendReply(reply resp.Reply) {
+	if s.multi != nil && s.resuming { // resumeCommands flushes it, unless EXEC is then in flight
+		s.replies.QueueInterim(reply)
+		s.replies.Enforce(s.outputLimit())
+		return
+	}
 	if len(reply.Bytes) < replies.MinUncopied || !s.replies.MayBypass(reply, s.outputLimit()) {
 		s.queueReply(reply)
 		return

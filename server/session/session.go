@@ -282,6 +282,9 @@ func (s *session) resumeCommands() {
 		return
 	}
 	blocked := s.mustWait() || len(s.pendingCommands) > 0
+	if blocked || s.unfinished() == 0 {
+		s.replies.Flush()
+	}
 	s.timing.Suspend(responses.Progress{
 		Issued: s.replies.Issued(), Finished: s.replies.Finished(), Stopped: blocked, ReadPaused: s.readPaused, Throttled: s.replies.IsThrottled(),
 	})

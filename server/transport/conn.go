@@ -132,6 +132,16 @@ func (c *Conn) Write(p []byte) {
 	c.out.write(p)
 }
 
+// WriteLater is like Write, but p waits for the connection's next flush, which further output or Flush causes.
+func (c *Conn) WriteLater(p []byte) {
+	if !c.closed {
+		c.out.write(p)
+	}
+}
+
+// Flush sends the output of WriteLater at the end of the turn.
+func (c *Conn) Flush() { c.markDirty() }
+
 // WriteNow is like Write. If p is the connection's first output of the turn, however, as much of it as possible is sent
 // immediately, which saves copying a large reply.
 func (c *Conn) WriteNow(p []byte) {

@@ -28,6 +28,7 @@ type Output struct {
 	client    Client
 
 	ended     bool // the connection closes in place of all further replies
+	unflushed bool // see QueueInterim
 	deferred  bool // it is in Scheduler.deferred
 	throttled bool // it is in Scheduler.throttled
 
@@ -83,6 +84,25 @@ func (o *Output) Queue(reply resp.Reply) {
 	}
 	invariants.Check(len(o.held) == 0, "replies: a reply overtakes a held one")
 	o.Send(reply)
+}
+
+// QueueInterim is Queue for a reply that is useless without a later one, such as QUEUED. It leaves with the next output, or after
+// Flush. That saves a packet, and a wake-up of the client.
+func (o *Output) QueueInterim(reply resp.Reply) {
+	if o.Unfinished() > 0 || o.ended || reply.Spooled != nil {
+		o.Queue(reply)
+		return
+	}
+	o.conn.WriteLater(reply.Bytes)
+	o.unflushed = true
+}
+
+// Flush sends the replies of QueueInterim.
+func (o *Output) Flush() {
+	if o.unflushed {
+		o.unflushed = false
+		o.conn.Flush()
+	}
 }
 
 // Complete accepts the reply to a call on a hash slot, and sends all replies that are now in order. It reports whether there were any.

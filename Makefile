@@ -24,7 +24,7 @@ BENCH ?=
 SEED  ?=
 
 # The stages of test-all, in order.
-STAGES = lint vet-macos test-unit test-client test-deploy test-race-unit test-race-client test-race-processes test-race-history \
+STAGES = lint lint-deploy vet-macos test-unit test-client test-deploy test-race-unit test-race-client test-race-processes test-race-history \
 	test-integration test-bounds
 
 # Redis 8.8, Valkey 9.1 and RedisVL are optional. make tools installs them if micromamba is available; otherwise their tests are skipped.
@@ -45,14 +45,14 @@ SUITES = $(PLAIN_SUITES) $(SERVER_SUITES) test-packages test-lockorder test-stor
 	test-race-packages test-race-unit test-race-processes test-race-history
 
 # Releases are built without cgo, so tests run that configuration too. scripts/test-suite.sh turns cgo on for the race detector.
-build build-plain-server build-test-server build-test-report lint test check test-all test-client-and-history jepsen simulate $(SUITES): export CGO_ENABLED = 0
+build build-plain-server build-test-server build-test-report lint lint-deploy test check test-all test-client-and-history jepsen simulate $(SUITES): export CGO_ENABLED = 0
 
 # Compilers, linters and tests collect garbage half as often as by default, as the server does.
-test check test-all lint simulate: export GOGC ?= 200
+test check test-all lint lint-deploy vet-macos simulate: export GOGC ?= 200
 # A build alone can afford more memory.
 build: export GOGC ?= 400
 
-.PHONY: help demo run build package release tools tools-all lint vet-macos test check test-all test-race test-client-and-history \
+.PHONY: help demo run build package release tools tools-all lint lint-deploy vet-macos test check test-all test-race test-client-and-history \
 	build-plain-server build-test-server build-test-report $(SUITES) bench fuzz jepsen simulate clean
 
 help:
@@ -87,6 +87,10 @@ tools-all:
 
 lint:
 	@scripts/lint.sh
+
+# These two take minutes, because they analyze Helm and Kubernetes, and compile everything again. .ci/run has them, and make check does not.
+lint-deploy:
+	staticcheck=$$($(GO) tool -n staticcheck) && cd deploy/test && $(GO) vet ./... && "$$staticcheck" ./...
 
 vet-macos:
 	GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 $(GO) vet ./...

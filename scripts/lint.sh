@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # Runs gofmt, go vet, staticcheck and the tests of internal/lint, which check style and documents.
 # It lints the lockorder build, which the other stages of make check use too, so that each package is compiled once.
-# "scripts/test-suite.sh deploy" lints deploy/test, in make test-all.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"

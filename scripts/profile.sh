@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: scripts/profile.sh
 #
-# Records cmd/larder/release.pgo, the CPU profile with which release builds are optimized. That takes about two minutes on an idle machine.
+# Records cmd/larder/release.pgo, the CPU profile with which release builds are optimized. That takes about three minutes on an idle machine.
 # It needs redis-server, redis-benchmark, redis-cli, curl, and two free ports from $PORT on (default 16379).
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
@@ -20,6 +20,9 @@ cd "$work"
 
 # The workloads of applications, in memory.
 ./benchmarks -only profile -larder ./larder -dir . -profile-dir profiles >/dev/null
+
+# Replication, for clients that wait for each reply.
+./benchmarks -only profile -peers-nodes 3 -peers-match ordinary -larder ./larder -dir . -profile-dir profiles >/dev/null
 
 # Data beyond memory adds checkpoints, compactions, cold reads and expiry.
 mkdir data

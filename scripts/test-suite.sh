@@ -199,12 +199,7 @@ client)
   go_test -count=1 -timeout 15m ./...
   ;;
 deploy)
-  # Linting this module means analyzing Helm and Kubernetes, so make check leaves it out, with most browser tests.
   record_results
-  if [ "${LARDER_TEST_ALL:-}" = 1 ] || [ "${LARDER_TEST_RELEASE:-}" = 1 ]; then
-    staticcheck=$("$GO" tool -n staticcheck)
-    (cd deploy/test && run "$GO" vet ./... && run "$staticcheck" ./...)
-  fi
   cd deploy/test
   go_test -count=1 -timeout 60m ./...
   ;;

@@ -24,12 +24,11 @@ var commandSizes = [...]int{10, 1000, 10_000}
 
 const (
 	commandPipeline = 16
-	commandRounds   = 3
-	// commandBurst is the length of a burst on the slower server. A result that misses its target is replaced by one from bursts
-	// that are confirmationFactor times as long, whatever that shows.
-	commandBurst       = 4 * time.Millisecond
-	confirmationFactor = 5
-	maxBurstSteps      = 1000 // the table's data has room for that many
+	// commandBurst is the length of a burst on the slower server, unless maxBurstSteps take less.
+	commandBurst  = 10 * time.Millisecond
+	maxBurstSteps = 1000 // the table's data has room for that many
+	// commandRounds is enough for the median to omit the bursts that a garbage collection or another process has disturbed.
+	commandRounds = 9
 	// The kernel adds to the CPU time of a thread when that stops running, or at a tick.
 	settleTime = 300 * time.Microsecond
 
@@ -222,11 +221,7 @@ func (b *bench) measureSection(servers []*server, section *commandSection, rows 
 		if size > 0 && !r.isSized {
 			continue
 		}
-		rowErr := measureRow(clients, r, results[i], size, commandBurst)
-		if rowErr == nil && results[i].missesTarget(size) {
-			rowErr = measureRow(clients, r, results[i], size, confirmationFactor*commandBurst)
-		}
-		if rowErr != nil {
+		if rowErr := measureRow(clients, r, results[i], size); rowErr != nil {
 			err = errors.Join(err, fmt.Errorf("%s, size %d: %w", r.name, commandSizes[size], rowErr))
 		}
 	}
@@ -234,11 +229,11 @@ func (b *bench) measureSection(servers []*server, section *commandSection, rows 
 }
 
 // measureRow sets the result of a row for one size.
-func measureRow(clients []*commandClient, r *commandRow, result *commandResult, size int, length time.Duration) error {
+func measureRow(clients []*commandClient, r *commandRow, result *commandResult, size int) error {
 	if r.larderOnly {
 		clients = clients[:1]
 	}
-	steps, err := chooseSteps(clients, r, length)
+	steps, err := chooseSteps(clients, r)
 	if err != nil {
 		return err
 	}
@@ -259,8 +254,8 @@ func measureRow(clients []*commandClient, r *commandRow, result *commandResult, 
 	return nil
 }
 
-// chooseSteps warms the servers up, and returns the number of steps that take the slower one about length.
-func chooseSteps(clients []*commandClient, r *commandRow, length time.Duration) (steps int, err error) {
+// chooseSteps warms the servers up, and returns the number of steps that take the slower one about commandBurst.
+func chooseSteps(clients []*commandClient, r *commandRow) (steps int, err error) {
 	for _, trial := range []int{1, 2, commandPipeline, 4 * commandPipeline} {
 		if trial > max(steps, 2) {
 			break
@@ -273,7 +268,7 @@ func chooseSteps(clients []*commandClient, r *commandRow, length time.Duration) 
 			}
 			slowest = max(slowest, time.Since(begun))
 		}
-		steps = int(length * time.Duration(trial) / slowest)
+		steps = int(commandBurst * time.Duration(trial) / slowest)
 	}
 	return min(max(steps, 2), maxBurstSteps), nil
 }

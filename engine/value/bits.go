@@ -1,6 +1,7 @@
 package value
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math/bits"
 )
@@ -43,20 +44,26 @@ func CountBits(b []byte, first, last uint64) int64 {
 	return int64(n) + countOnes(b[from+1:to])
 }
 
-func countOnes(b []byte) (n int64) {
-	n, b = countVectors(b)
-	for len(b) >= 32 {
-		n += int64(bits.OnesCount64(binary.LittleEndian.Uint64(b)) +
-			bits.OnesCount64(binary.LittleEndian.Uint64(b[8:])) +
-			bits.OnesCount64(binary.LittleEndian.Uint64(b[16:])) +
-			bits.OnesCount64(binary.LittleEndian.Uint64(b[24:])))
-		b = b[32:]
+func countOnes(b []byte) int64 {
+	i, even, odd := 0, 0, 0 // with two sums, the CPU overlaps more additions
+	for ; i < len(b)-63; i += 64 {
+		w := (*[64]byte)(b[i : i+64])
+		even += onesInWord(w[0:])
+		odd += onesInWord(w[8:])
+		even += onesInWord(w[16:])
+		odd += onesInWord(w[24:])
+		even += onesInWord(w[32:])
+		odd += onesInWord(w[40:])
+		even += onesInWord(w[48:])
+		odd += onesInWord(w[56:])
 	}
-	for _, c := range b {
-		n += int64(bits.OnesCount8(c))
+	for _, c := range b[i:] {
+		even += bits.OnesCount8(c)
 	}
-	return n
+	return int64(even + odd)
 }
+
+func onesInWord(b []byte) int { return bits.OnesCount64(binary.LittleEndian.Uint64(b)) }
 
 // FindBit returns the number of the first set bit (or clear bit, if on is false) in the inclusive range [first, last], or -1 if
 // there is none. The range must lie within b.
@@ -93,10 +100,19 @@ func bitNumber(at uint64, c byte) int64 {
 	return int64(at<<3) + int64(bits.LeadingZeros8(c))
 }
 
+// filledRun is the number of bytes that indexNotByte skips at a time.
+const filledRun = 512
+
 // indexNotByte returns the index of the first byte that differs from fill, or -1 if there is none.
 func indexNotByte(b []byte, fill byte) int {
 	words := uint64(fill) * 0x0101010101010101
 	i := 0
+	if len(b) > filledRun && binary.LittleEndian.Uint64(b) == words {
+		// A run of equal words equals itself at a shift of one word, which bytes.Equal checks with vector instructions.
+		for len(b)-i >= 8+filledRun && bytes.Equal(b[i:i+filledRun], b[i+8:i+8+filledRun]) {
+			i += filledRun
+		}
+	}
 	for ; len(b)-i >= 8; i += 8 {
 		if d := binary.LittleEndian.Uint64(b[i:]) ^ words; d != 0 {
 			return i + bits.TrailingZeros64(d)>>3

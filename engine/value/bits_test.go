@@ -47,8 +47,8 @@ func TestPutBit(t *testing.T) {
 
 func TestCountAndFindBitsAgainstSingleBits(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
-	for range 5000 {
-		b := randomBits(r, 90)
+	for i := range 5000 {
+		b := randomBits(r, []int{90, 90, 90, 4 * filledRun}[i%4])
 		if len(b) == 0 {
 			continue
 		}

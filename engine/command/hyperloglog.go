@@ -194,15 +194,17 @@ func pfMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	s := hll.Sketch{Bytes: hll.New(), Ascending: true}
 	var sparse hll.Registers // the union of the sparse sketches
+	hasSparse := found && !hll.IsDense(old)
 	if found {
 		s.Bytes = bytes.Clone(old) // the next lookup may delete an expired key
-		if !hll.IsDense(old) && sparse.Merge(old) != nil {
-			w.Error(errCorruptHyperLogLog)
-			return
-		}
+	}
+	if hasSparse && sparse.Merge(old) != nil {
+		w.Error(errCorruptHyperLogLog)
+		return
 	}
 	merge := func(b []byte) error {
 		if !hll.IsDense(b) {
+			hasSparse = true
 			return sparse.Merge(b)
 		}
 		_ = s.MakeDense() // cannot fail, because the sketch has been validated
@@ -212,8 +214,10 @@ func pfMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !mergeHyperLogLogs(tx, args[2:], merge, w) {
 		return
 	}
-	for register, run := range sparse.Raised {
-		_, _ = s.Raise(register, run) // likewise
+	if hasSparse {
+		for register, run := range sparse.Raised {
+			_, _ = s.Raise(register, run) // likewise
+		}
 	}
 	putHyperLogLog(tx, args[1], s.Bytes, found)
 	w.Simple(reply.OK)

@@ -146,22 +146,24 @@ func (r *Registers) Raised(yield func(register int, run uint8) bool) {
 
 // MergeDense raises each register of the dense sketch to to that of the dense sketch from, without unpacking them.
 func MergeDense(to, from []byte) {
-	a, b := to[headerSize:denseSize], from[headerSize:denseSize]
-	for ; len(a) >= 2*groupSize && len(b) >= 2*groupSize; a, b = a[2*groupSize:], b[2*groupSize:] {
-		le := binary.LittleEndian
-		first, second := maxOfGroups(le.Uint64(a), le.Uint64(b)), maxOfGroups(le.Uint64(a[4:])>>16, le.Uint64(b[4:])>>16)
-		le.PutUint64(a, first|second<<48)
-		le.PutUint32(a[8:], uint32(second>>16))
+	const step = 20 * registerBits / 8
+	le := binary.LittleEndian
+	own, other := (*[denseSize]byte)(to), (*[denseSize]byte)(from)
+	for next := headerSize; next < denseSize; next += step {
+		at := min(next, denseSize-step) // the last step repeats some registers
+		a, b := (*[step]byte)(own[at:at+step]), (*[step]byte)(other[at:at+step])
+		first, second := raiseTen(le.Uint64(a[:]), le.Uint64(b[:])), raiseTen(le.Uint64(a[7:])>>4, le.Uint64(b[7:])>>4)
+		le.PutUint64(a[:], first)
+		le.PutUint64(a[7:], second<<4|first>>56&0xf)
 	}
 }
 
-// maxOfGroups returns the maximums of the eight dense registers in the low bits of a and b.
-func maxOfGroups(a, b uint64) uint64 {
-	const highBits, group = 0x8208_2082_0820, 1<<48 - 1
-	lowsAtLeast := (a | highBits) - b&^highBits
-	atLeast := (a&^b | lowsAtLeast&^(a^b)) & highBits
-	keepsA := atLeast<<1 - atLeast>>(registerBits-1)
-	return (a&keepsA | b&^keepsA) & group
+// raiseTen raises the ten dense registers in the low bits of a to those of b.
+func raiseTen(a, b uint64) uint64 {
+	const highBits = 0x820_820_820_820_820
+	differs, lowsAtLeast := a^b, (a|highBits)-b&^highBits
+	isLess := (differs&b | ^(differs | lowsAtLeast)) & highBits
+	return a ^ differs&(isLess<<1-isLess>>(registerBits-1))
 }
 
 // histogram has the number of registers with each value.

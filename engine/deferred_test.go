@@ -364,8 +364,13 @@ func TestOverwritesThatNeedTheOldRecord(t *testing.T) {
 		}
 	}
 	for name, prepare := range map[string]func(*testEngine){
-		"a note":       run("CACHE.LOCK {0}lock owner 1000"),
-		"nodes":        run("SETBIT {0}bits 100000000 1"),
+		"a note": run("CACHE.LOCK {0}lock owner 1000"),
+		"nodes":  run("SETBIT {0}bits 100000000 1"),
+		"a renamed collection": func(e *testEngine) {
+			run("SETBIT bits 100000000 1")(e)
+			e.do("SETRANGE", "bits", "0", strings.Repeat("x", 64<<10))
+			run("RENAME bits {0}bits")(e)
+		},
 		"field TTLs":   run("HSETEX hash EX 100 FIELDS 1 field value"),
 		"an event":     func(e *testEngine) { e.Keys().Listen(keyspace.ClassExpired, ignoredEvents{}) },
 		"a size limit": func(e *testEngine) { e.Keys().WatchSizes([]int{0}) },
@@ -380,6 +385,17 @@ func TestOverwritesThatNeedTheOldRecord(t *testing.T) {
 		if deferred, waits := e.Keys().DeferredLookups(), e.Keys().ColdReads().Blocking-before; deferred != 0 || waits != 0 {
 			t.Errorf("with %s, an overwrite defers %d lookups, and waits for %d", name, deferred, waits)
 		}
+	}
+}
+
+func TestRenamedCollectionLetsOtherSlotsDeferLookups(t *testing.T) {
+	e, _ := openWithColdKeys(t, vfs.NewMem(), 100)
+	e.Keys().SetLookupPolicy(keyspace.DeferAlways)
+	e.do("HSET", "a", "field", strings.Repeat("x", 64<<10))
+	e.want("+OK", "RENAME", "a", "b")
+	e.overwrite(0, 1, "v")
+	if isDisplaced, deferred := e.Keys().AnyDisplaced(), e.Keys().DeferredLookups(); !isDisplaced || deferred != 1 {
+		t.Errorf("displaced: %v; %d lookups are deferred, want 1", isDisplaced, deferred)
 	}
 }
 

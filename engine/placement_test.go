@@ -58,6 +58,27 @@ func TestRenameAndMoveDoNotCopyNodes(t *testing.T) {
 	}
 }
 
+// TestSmallerCollectionsAreDisplacedWhileFew checks that collections below 1 MiB keep their nodes from feature level 15 on, and cannot
+// fill the table of displaced ones.
+func TestSmallerCollectionsAreDisplacedWhileFew(t *testing.T) {
+	for level, want := range map[uint8]int{14: 0, 15: 3} {
+		s := newShard(t, "shard")
+		displaced := 0
+		for i := range 6 {
+			s.atLevel(level, 1, 0, "HSET", "a", "field", strings.Repeat("x", 25<<10))
+			s.commit()
+			s.atLevel(level, 1, 0, "RENAME", "a", fmt.Sprint("b", i))
+			if s.Keys().Stats().DirtyKeys <= 2 {
+				displaced++
+			}
+		}
+		if displaced != want {
+			t.Errorf("level %d: %d hashes of 25 KiB were renamed without a copy, want %d", level, displaced, want)
+		}
+		s.close()
+	}
+}
+
 // TestMigrationRelocatesDisplacedCollections checks that a renamed large collection, whose nodes are still stored in its old slot,
 // survives the migration of that slot. After a migration, renames no longer leave nodes behind.
 func TestMigrationRelocatesDisplacedCollections(t *testing.T) {
@@ -116,8 +137,11 @@ func TestDisplacedCollectionsMatchCopiedOnes(t *testing.T) {
 			db, words = 0, []string{"RENAME", "d", "a"}
 		case r.IntN(8) == 0:
 			words = largeValue(r.IntN(4), key())
+			if len(words) > 3 && r.IntN(2) == 0 {
+				words = words[:2+2*(1+r.IntN(40))] // near the size from which a collection is displaced
+			}
 		}
-		if got, want := s.atLevel(9, clock, db, words...), model.atLevel(3, clock, db, words...); got != want {
+		if got, want := s.atLevel(15, clock, db, words...), model.atLevel(3, clock, db, words...); got != want {
 			t.Fatalf("step %d: %.40q = %.60q, want %.60q", i, words[:2], got, want)
 		}
 		if got, want := s.Keys().Stats().Nodes, model.Keys().Stats().Nodes; got != want {

@@ -187,7 +187,7 @@ func (ks *Keyspace) needsOldRecordLocked(subscribers *subscriberSet, db int, slo
 	case subscribers != nil && (subscribers.classes&classesOfOldRecords != 0 || subscribers.recorder != nil):
 	case ks.Feeds().InDatabase(db), db == IndexedDB && len(ks.catalog().indexes) > 0, ks.trace != nil:
 	case sp.TimedFields() > 0: // an entry removes a limited number of expired fields
-	case sp.Nodes.SlotLen(slot) > 0, len(ks.mu.placements) > 0:
+	case sp.Nodes.SlotLen(slot) > 0, ks.mu.displacedSlots.has(slot):
 	case ks.mu.dbs[notesDB(db)].SlotLen(slot) > 0:
 	case ks.SlotsOf(db).State(slot) != Owned, len(ks.mu.drops.all) > 0: // the store may have obsolete records
 	case len(ks.mu.exports) > 0: // the slots would stay frozen while their next step resolves lookups

@@ -99,7 +99,8 @@ type Keyspace struct {
 		nodeChanges          uint64                    // see LargeCollectionChanges
 		freedCollections     int64                     // count of those that have been freed
 
-		placements placements // collections that RENAME and MOVE have displaced
+		placements     placements // collections that RENAME and MOVE have displaced
+		displacedSlots slotBits   // the slots of their keys
 
 		indexListener IndexListener // may be nil
 
@@ -212,7 +213,8 @@ func (ks *Keyspace) bootstrap() error {
 // rebuild initializes the state and the empty front from the checkpoint metadata m. If ok is false, there is no
 // checkpoint, and it creates an empty state.
 func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
-	ks.mu.droppedSpaces, ks.mu.toDrop, ks.mu.toFree, ks.mu.placements = nil, nil, nil, nil
+	ks.mu.droppedSpaces, ks.mu.toDrop, ks.mu.toFree = nil, nil, nil
+	ks.setPlacementsLocked(nil)
 	ks.mu.dead, ks.mu.drops = map[collectionID]struct{}{}, rangeDrops{}
 	ks.unconfirmed.RemoveIf(func(int, uint16) bool { return true })
 	ks.mu.migrations, ks.mu.lastForgotten, ks.mu.emptyingCursor = nil, 0, emptyingCursor{}

@@ -41,11 +41,16 @@ const (
 	// displacingLevel is the feature level from which RENAME and MOVE displace collections.
 	displacingLevel = 4
 
-	// A collection is copied instead if it is smaller than minDisplacedBytes, if its new key is longer than maxDisplacedKey bytes, or if
-	// maxDisplaced collections are displaced already. The table is part of every checkpoint.
-	minDisplacedBytes = 1 << 20
-	maxDisplacedKey   = 1 << 10
-	maxDisplaced      = 4096
+	// displacingSmallerLevel is the one from which they also displace collections below alwaysDisplacedBytes.
+	displacingSmallerLevel = 15
+
+	// The table is copied for each change, and is part of every checkpoint. So a collection below alwaysDisplacedBytes is copied instead,
+	// unless it has bytesPerPlacement for each entry that the table would have. Any collection is copied if its new key is longer than
+	// maxDisplacedKey bytes, or if maxDisplaced collections are displaced already.
+	alwaysDisplacedBytes = 1 << 20
+	bytesPerPlacement    = 8 << 10
+	maxDisplacedKey      = 1 << 10
+	maxDisplaced         = 4096
 
 	// relocateBytes is the amount of data after which one migration step stops relocating.
 	relocateBytes = 64 << 20
@@ -83,7 +88,21 @@ func (ks *Keyspace) setPlacementLocked(keys *front.Space, slot uint16, key []byt
 	} else {
 		next[k] = p
 	}
-	ks.mu.placements = next
+	ks.setPlacementsLocked(next)
+}
+
+// slotBits has a bit for each slot.
+type slotBits [front.Slots / 64]uint64
+
+func (b *slotBits) has(slot uint16) bool { return b[slot/64]>>(slot%64)&1 != 0 }
+
+// setPlacementsLocked replaces the table.
+func (ks *Keyspace) setPlacementsLocked(table placements) {
+	ks.mu.placements, ks.mu.displacedSlots = table, slotBits{}
+	for k := range table {
+		slot := Slot([]byte(k.key))
+		ks.mu.displacedSlots[slot/64] |= 1 << (slot % 64)
+	}
 }
 
 // takePlacementLocked returns the placement of the large collection at l, whose root is about to be removed, and
@@ -109,9 +128,13 @@ func (tx *Tx) canKeepNodes(l *front.Loc, root []byte, toDB int, to []byte) bool 
 		return true
 	}
 	_, _, size := collection.Nodes(root)
-	_, displaced := ks.mu.placements[displacedKey{l.Space.Number, string(l.Key)}]
-	return tx.level >= displacingLevel && size >= minDisplacedBytes && len(to) <= maxDisplacedKey &&
-		(displaced || len(ks.mu.placements) < maxDisplaced) && ks.Ownership() == nil && len(ks.mu.migrations) == 0
+	entries := len(ks.mu.placements)
+	if _, displaced := ks.mu.placements[displacedKey{l.Space.Number, string(l.Key)}]; !displaced {
+		entries++
+	}
+	isWorthAnEntry := size >= alwaysDisplacedBytes || tx.level >= displacingSmallerLevel && size >= int64(entries)*bytesPerPlacement
+	hasMigrated := ks.Ownership() != nil || len(ks.mu.migrations) > 0
+	return tx.level >= displacingLevel && isWorthAnEntry && len(to) <= maxDisplacedKey && entries <= maxDisplaced && !hasMigrated
 }
 
 // findDisplaced loads the root of a displaced collection, even if its TTL has expired. If ok is false, the transaction
@@ -258,6 +281,7 @@ func (ks *Keyspace) decodePlacements(state *stateReader) error {
 	if !r.ok {
 		return fmt.Errorf("%w: bad placements of large collections", ErrState)
 	}
-	ks.mu.placements, state.b = table, r.b
+	ks.setPlacementsLocked(table)
+	state.b = r.b
 	return nil
 }

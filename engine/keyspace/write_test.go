@@ -50,7 +50,11 @@ var mutators = []struct {
 	{"Expire", value.String, func(tx *Tx, k []byte) { tx.Expire(0, k) }},
 	{"Copy", value.String, func(tx *Tx, k []byte) { tx.Copy(0, k, 0, []byte("k2"), 0) }},
 	{"Move", value.String, func(tx *Tx, k []byte) { tx.Move(0, k, 0, []byte("k2")) }},
-	{"Move, large", value.List, func(tx *Tx, k []byte) { tx.Move(0, k, 0, []byte("k2")) }},
+	{"Move, large", value.List, func(tx *Tx, k []byte) {
+		tx.SetLevel(displacingSmallerLevel - 1)
+		tx.Move(0, k, 0, []byte("k2"))
+	}},
+	{"Move, displaced", value.List, func(tx *Tx, k []byte) { tx.Move(0, k, 0, []byte("k2")) }},
 	{"Put, over large", value.List, func(tx *Tx, k []byte) { tx.Put(0, k, Entry{Kind: value.String}) }},
 	{"List.Append", value.List, func(tx *Tx, k []byte) { tx.List(0, k).Append([]byte("x")) }},
 	{"List.Keep", value.List, func(tx *Tx, k []byte) { tx.List(0, k).Keep(0, min(tx.List(0, k).Len(), 1)) }},

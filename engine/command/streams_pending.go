@@ -194,12 +194,26 @@ func replyPendingSummary(tx *keyspace.Tx, s *collection.Stream, g collection.Gro
 	}
 }
 
+// fewConsumers is the number of consumers for which counting the pending entries of each is cheaper than one pass for all.
+const fewConsumers = 2
+
 // heldCounter returns a function that counts the pending entries of a consumer, for a caller that asks for all consumers.
 func heldCounter(tx *keyspace.Tx, s *collection.Stream, g collection.Group) func(collection.Consumer) int {
-	if tx.Level() >= levelHeldCounts {
+	if tx.Level() >= levelHeldCounts && tx.Called() { // a script is charged for the pass
 		return s.HeldCounts(g)
 	}
-	return func(c collection.Consumer) int { return s.HeldCount(g, c) }
+	var all func(collection.Consumer) int
+	asked := 0
+	return func(c collection.Consumer) int {
+		asked++
+		if asked <= fewConsumers || tx.Level() < levelHeldCounts {
+			return s.HeldCount(g, c)
+		}
+		if all == nil {
+			all = s.HeldCounts(g)
+		}
+		return all(c)
+	}
 }
 
 // namedConsumer is a consumer with a copy of its name.

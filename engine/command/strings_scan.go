@@ -82,6 +82,7 @@ func (t *stringView) countBits(first, last uint64) int64 {
 	if t.long == nil {
 		return value.CountBits(t.whole, first, last)
 	}
+	t.tx.WillVisit(int(last-first) / 8 / collection.PieceSize)
 	n := int64(0)
 	for p := range t.bitParts(first, last) {
 		n += value.CountBits(p.bytes, p.first, p.last)

@@ -379,9 +379,20 @@ func (tx *Tx) growEntry(l *front.Loc, n int, enc value.Encoding, use uint32) []b
 	return b
 }
 
-// maxReadingNodes is the number of nodes, about a megabyte, that a read may visit on an event loop under the shared
-// lock.
+// maxReadingNodes is the number of leaves and pieces, about a megabyte, that a read may visit on an event loop under the shared
+// lock. Pages do not count, because a read only searches them.
 const maxReadingNodes = 256
+
+// WillVisit announces that the command is about to visit n leaves or pieces. If that is too many for an event loop, it ends there
+// without spending time on the first of them.
+func (tx *Tx) WillVisit(n int) {
+	if tx.mode == Reading && tx.nodesRead+n > maxReadingNodes {
+		tx.GiveUp()
+		if !tx.called { // a script ends after the command, which keeps its interpreter reusable
+			tx.endIfIncomplete()
+		}
+	}
+}
 
 // findNode looks up a node and makes it resident. live reports whether the node exists.
 func (h *collectionHome) findNode(id uint32) (l *front.Loc, node []byte, live bool) {
@@ -431,8 +442,9 @@ func (h *collectionHome) Node(id uint32) []byte {
 		}
 		return node
 	}
-	if h.tx.nodesRead++; h.tx.nodesRead > maxReadingNodes && h.tx.mode == Reading {
-		h.tx.cold = true // retry on a worker, without the lock
+	h.tx.nodesRead++
+	if h.tx.nodesRead > maxReadingNodes && h.tx.mode == Reading {
+		h.tx.WillVisit(0)
 		return nil
 	}
 	if h.tx.mode == Trying && (h.tx.nodesRead > maxTrialNodes || h.tx.Exhausted()) {
@@ -449,6 +461,9 @@ func (h *collectionHome) Node(id uint32) []byte {
 	if l.Known() {
 		h.tx.ks.front.Touch(l, h.tx.freshUse())
 	}
+	if h.tx.mode == Reading && collection.IsPage(node) {
+		h.tx.nodesRead--
+	}
 	h.chargeVisit(effortOfNode)
 	if !h.isSplit {
 		h.tx.effort += len(node)
@@ -456,16 +471,15 @@ func (h *collectionHome) Node(id uint32) []byte {
 	return node
 }
 
-// visitsPerStep is the number of visits of cached nodes that make one step of a long read.
-const visitsPerStep = 32
-
 // detachedNode returns a node from the transaction's view. Each node that it has to copy is a step of a long read.
 func (h *collectionHome) detachedNode(id uint32) ([]byte, error) {
 	v := h.keyCopy.nodes
 	copies := v.copies
 	node, err := v.node(h.placement.slot, front.NodeHash(h.number, id))
-	if h.tx.view.visits++; v.copies != copies || h.tx.view.visits%visitsPerStep == 0 {
+	if v.copies != copies {
 		h.tx.endStep()
+	} else {
+		h.tx.revisit()
 	}
 	return node, err
 }
@@ -635,6 +649,9 @@ const readsPerNode = 6
 func (h *collectionHome) Unread(nodes int, size int64) {
 	h.tx.effort += readsPerNode * (effortOfNode*nodes + int(size))
 }
+
+// Reread implements collection.Home.
+func (h *collectionHome) Reread(bytes int) { h.chargeVisit(bytes) }
 
 // Hash implements collection.Home.
 func (h *collectionHome) Hash(member []byte) uint64 { return h.tx.ks.hashMember(member) }

@@ -3,6 +3,7 @@ package keyspace
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -178,6 +179,54 @@ func TestEffortOfHashWithExpiredFields(t *testing.T) {
 		}
 		if efforts[0] != efforts[1] {
 			t.Errorf("%s: the effort is %d, but %d after a read", key, efforts[0], efforts[1])
+		}
+	}
+}
+
+// Logged scripts that restore a small hash were charged for setting each of its fields.
+func TestFillOfASmallHashEqualsSettingItsFields(t *testing.T) {
+	h := open(t, vfs.NewMem())
+	defer h.close()
+	for name, c := range map[string]struct {
+		count, valueSize int
+		middle           value.Field // replaces the field in the middle, if it has a name
+	}{
+		"one field":        {count: 1},
+		"most fields":      {count: 512, valueSize: 3},
+		"too many bytes":   {count: 512, valueSize: 64},
+		"a long value":     {count: 9, middle: value.Field{Name: []byte("long"), Value: make([]byte, 65)}},
+		"a deadline":       {count: 9, middle: value.Field{Name: []byte("timed"), Deadline: 1 << 50}},
+		"a first deadline": {count: 1, middle: value.Field{Name: []byte("timed"), Deadline: 1 << 50}},
+	} {
+		fields := make([]value.Field, c.count)
+		for i := range fields {
+			fields[i] = value.Field{Name: fmt.Append(nil, "field", i), Value: make([]byte, c.valueSize)}
+		}
+		if c.middle.Name != nil {
+			fields[c.count/2] = c.middle
+		}
+		var results [2]string
+		for i := range results {
+			h.write(func(tx *Tx) {
+				key := []byte("hash")
+				tx.Effort()
+				hash := tx.Hash(0, key)
+				if i == 0 {
+					hash.Fill(len(fields), slices.Values(fields))
+				}
+				for _, f := range fields[:i*len(fields)] {
+					if f.Deadline == 0 {
+						hash.Set(f.Name, f.Value)
+					} else {
+						hash.SetUntil(f.Name, f.Value, f.Deadline)
+					}
+				}
+				results[i] = fmt.Sprint(tx.Effort(), hash.Large(), slices.Collect(hash.Fields()))
+				tx.Delete(0, key)
+			})
+		}
+		if results[0] != results[1] {
+			t.Errorf("%s: effort and fields are %.80s, want %.80s", name, results[0], results[1])
 		}
 	}
 }

@@ -19,7 +19,7 @@ type txView struct {
 	scan *scanView // for scans
 
 	pace      func() // see DetachOptions.Pace
-	visits    int    // of nodes
+	visits    int    // of copies that existed already
 	diskTimer diskTimer
 }
 
@@ -43,12 +43,13 @@ func (tx *Tx) detachedEntry(db int, key []byte) (Entry, bool) {
 }
 
 // findCopy returns the transaction's copy of a key, and creates it if there is none yet. On an error it fails the
-// transaction and returns an absent key. Each lookup is a step of a long read.
+// transaction and returns an absent key. Each new copy is a step of a long read.
 func (tx *Tx) findCopy(db int, key []byte) *keyCopy {
-	tx.endStep()
 	if i, ok := tx.view.copyIndex(db, key); ok {
+		tx.revisit()
 		return &tx.view.copies[i]
 	}
+	tx.endStep()
 	if tx.view.full != nil {
 		c, err := tx.view.full.copyKey(tx, db, key)
 		if err != nil {
@@ -134,6 +135,17 @@ func (tx *Tx) setPace(pace func()) {
 			pace()
 			return stop()
 		}
+	}
+}
+
+// visitsPerStep is the number of visits of copied keys and nodes that make one step of a long read.
+const visitsPerStep = 32
+
+// revisit counts such a visit.
+func (tx *Tx) revisit() {
+	tx.view.visits++
+	if tx.view.visits%visitsPerStep == 0 {
+		tx.endStep()
 	}
 }
 

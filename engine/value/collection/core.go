@@ -269,6 +269,20 @@ func (c *core) resizeSmall(n int, enc value.Encoding) chunk {
 	return c.home.ResizeRoot(n, enc)
 }
 
+// createSmall creates a small collection, unless elems is empty. It has the effort of inserting them one by one.
+func (c *core) createSmall(elems [][]byte) {
+	if len(elems) == 0 {
+		return
+	}
+	size, reread := chunkHeader+chunkRoom(len(elems[0])), 0
+	for _, e := range elems[1:] {
+		reread += size
+		size += chunkRoom(len(e))
+	}
+	pack(c.resizeSmall(size, value.Natural), elems)
+	c.home.Reread(reread)
+}
+
 // insertSmall inserts e before element i of a small collection.
 func (c *core) insertSmall(small chunk, i int, e []byte, enc value.Encoding) {
 	old := len(small)

@@ -42,21 +42,52 @@ func (h *Hash) Set(field, val []byte) (added bool) {
 // Fill creates the hash, which must not exist, from n distinct fields with their values and deadlines. It skips expired
 // fields.
 func (h *Hash) Fill(n int, all iter.Seq[value.Field]) {
+	if n <= SmallFields {
+		h.fillSmall(all)
+		return
+	}
 	g := h.newSorter()
 	for f := range all {
-		switch {
-		case h.home.Over(f.Deadline):
-		case n > SmallFields:
+		if !h.home.Over(f.Deadline) {
 			h.elem = appendTimedPair(h.elem[:0], f.Name, f.Value, f.Deadline)
 			g.add(h.elem)
-		case f.Deadline == 0:
-			h.Set(f.Name, f.Value)
-		default:
-			h.SetUntil(f.Name, f.Value, f.Deadline)
 		}
 	}
 	if g.list.Len() > 0 {
 		h.buildAll(&g)
+	}
+}
+
+// fillSmall has the result and the effort of setting each field. It stores the leading fields at once, while they keep the hash small
+// and without deadlines.
+func (h *Hash) fillSmall(all iter.Seq[value.Field]) {
+	h.leaf, h.parts = h.leaf[:0], h.parts[:0]
+	size, isPacking := chunkHeader, true
+	for f := range all {
+		if h.home.Over(f.Deadline) {
+			continue
+		}
+		if isPacking && f.Deadline == 0 && max(len(f.Name), len(f.Value)) <= SmallElement {
+			from := len(h.leaf)
+			h.leaf = appendPair(h.leaf, f.Name, f.Value)
+			size += chunkRoom(len(h.leaf) - from)
+			if size <= smallChunk {
+				h.parts = append(h.parts, h.leaf[from:])
+				continue
+			}
+		}
+		if isPacking {
+			h.createSmall(h.parts)
+			isPacking = false
+		}
+		if f.Deadline == 0 {
+			h.Set(f.Name, f.Value)
+		} else {
+			h.SetUntil(f.Name, f.Value, f.Deadline)
+		}
+	}
+	if isPacking {
+		h.createSmall(h.parts)
 	}
 }
 

@@ -193,14 +193,16 @@ func (h *hashed) scan(cursor uint64, count int, visit func(e []byte)) (next uint
 	pos, _ := t.seek(&q)
 	n, last := 0, uint64(0)
 	t.walk(pos, 1, func(e []byte) bool {
-		hash := h.home.Hash(h.shape.keyOf(e)) >> bits
-		if n >= count && hash != last {
-			next = hash << bits
-			return false
+		if n >= count-1 { // the hashes of earlier elements cannot end the page
+			hash := h.home.Hash(h.shape.keyOf(e)) >> bits
+			if n >= count && hash != last {
+				next = hash << bits
+				return false
+			}
+			last = hash
 		}
 		visit(e)
 		n++
-		last = hash
 		return true
 	})
 	h.home.Passed(n)

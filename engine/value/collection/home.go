@@ -45,6 +45,8 @@ type Home interface {
 	Renew(keep []uint32) uint64
 	// Unread records that nodes of the given number and total size were deleted without being read.
 	Unread(nodes int, size int64)
+	// Reread records that the entry was read again, for the given number of bytes in total.
+	Reread(bytes int)
 
 	// Passed records that n elements were iterated over, or added to a new collection.
 	Passed(n int)

@@ -113,7 +113,9 @@ func (m *memHome) CursorGroupBits() uint             { return 0 }
 func (m *memHome) Scratch() scratch.Space            { return scratch.Space{} }
 
 func (m *memHome) Unread(int, int64) {}
-func (m *memHome) Passed(int)        {}
+
+func (m *memHome) Reread(int) {}
+func (m *memHome) Passed(int) {}
 
 func (m *memHome) Hash(member []byte) uint64 { return xxh3.HashSeed(member, m.seed) >> 2 }
 

@@ -219,7 +219,9 @@ func (s *jsonSelection) store(doc *document.Tree) {
 		return
 	}
 	tx.Rewrite(tx.DB(), s.key)
-	doc.Commit(tx.Lengthen(tx.DB(), s.key))
+	stored := tx.Lengthen(tx.DB(), s.key)
+	doc.Commit(stored)
+	tx.KeepDocumentIndexes(tx.DB(), s.key, doc.UpdateIndexes(stored))
 }
 
 // apply applies op at the offsets, calls answer to write the reply while the old document is still readable, and stores

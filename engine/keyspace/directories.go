@@ -34,7 +34,7 @@ func (ks *Keyspace) limitDirectories(budget int64) {
 	if ks.directories.Bytes() > directoryLimit(budget) {
 		ks.directories.Clear()
 	}
-	ks.documents.indexes.Limit(directoryLimit(budget))
+	ks.documents.limit(directoryLimit(budget))
 }
 
 // ResidentNode is like Node, but returns nil without recording a miss or an error if the node is cold or does not exist.

@@ -14,21 +14,29 @@ const (
 	minIndexedDocument = 4 << 10
 	// maxIndexedKey limits the keys that the indexes keep, in bytes.
 	maxIndexedKey = 1 << 10
+	// indexedWritesLevel is the feature level from which logged commands use the indexes of documents, which changes their work.
+	indexedWritesLevel = 15
 )
 
-// indexedDocuments tells document.Indexes when a document has changed. A read gives the document's key a token, and a change of that
-// key, in any database, takes it away.
+// indexedDocuments holds the indexes of recently used JSON documents. A change of a key, in any database, discards those of that key.
 type indexedDocuments struct {
-	indexes document.Indexes
-	inUse   atomic.Bool
-	tokens  [256]atomic.Pointer[documentToken] // by the hash of the key
+	inUse atomic.Bool
+	slots [256]atomic.Pointer[indexedDocument] // by the hash of the key
 }
 
-type documentToken struct{ keyHash uint64 }
+// indexedDocument has the indexes of one document. The fields behind key cover changes that name no key.
+type indexedDocument struct {
+	indexes   *document.Indexes
+	keyHash   uint64
+	key       string
+	space     uint32
+	resets    uint64
+	ownership *Ownership
+}
 
-func (d *indexedDocuments) slotOf(key []byte) (slot *atomic.Pointer[documentToken], keyHash uint64) {
+func (d *indexedDocuments) slotOf(key []byte) (slot *atomic.Pointer[indexedDocument], keyHash uint64) {
 	keyHash = xxh3.Hash(key)
-	return &d.tokens[keyHash%uint64(len(d.tokens))], keyHash
+	return &d.slots[keyHash%uint64(len(d.slots))], keyHash
 }
 
 func (d *indexedDocuments) keyChanged(key []byte) {
@@ -36,34 +44,67 @@ func (d *indexedDocuments) keyChanged(key []byte) {
 		return
 	}
 	slot, keyHash := d.slotOf(key)
-	if token := slot.Load(); token != nil && token.keyHash == keyHash {
+	if x := slot.Load(); x != nil && x.keyHash == keyHash {
 		slot.Store(nil)
 	}
 }
 
-// documentContext identifies a document until it changes. The fields behind key cover changes that name no key.
-type documentContext struct {
-	token     *documentToken
-	key       string
-	space     uint32
-	resets    uint64
-	ownership *Ownership
+// limit discards the indexes of documents until the others take at most limit bytes.
+func (d *indexedDocuments) limit(limit int64) {
+	for i := range d.slots {
+		x := d.slots[i].Load()
+		if x == nil {
+			continue
+		}
+		if size := x.indexes.Size(); size > limit {
+			d.slots[i].CompareAndSwap(x, nil)
+		} else {
+			limit -= size
+		}
+	}
 }
 
-// IndexDocument lets a read on an event loop use indexes for doc, which it has opened from the entry e. As with Directories,
-// other commands cannot.
+// makeRoomForIndex implements document.Indexes.MakeRoom.
+func (ks *Keyspace) makeRoomForIndex(size int64) bool {
+	rest := directoryLimit(ks.budget.Load()) - size
+	if rest >= 0 {
+		ks.documents.limit(rest)
+	}
+	return rest >= 0
+}
+
+// IndexDocument lets the command use indexes for doc, which it has opened from the entry e. A script cannot, because it is charged for
+// the pieces that it reads. For a logged command, the decision depends only on the entry and the state.
 func (tx *Tx) IndexDocument(doc *document.Tree, db int, key []byte, e Entry) {
-	if tx.mode != Reading || tx.called || e.Enc != value.Large && len(e.Value) < minIndexedDocument || len(key) > maxIndexedKey {
+	isSplit := e.Enc == value.Large
+	switch {
+	case tx.called, tx.source == fromView, len(key) > maxIndexedKey:
+		return
+	case tx.mode == Writing && (tx.level < indexedWritesLevel || !isSplit): // a write replaces a document that is in one piece
+		return
+	case !isSplit && len(e.Value) < minIndexedDocument:
 		return
 	}
-	ks, d := tx.ks, &tx.ks.documents
-	slot, keyHash := d.slotOf(key)
-	token := slot.Load()
-	if token == nil || token.keyHash != keyHash {
-		token = &documentToken{keyHash}
-		d.inUse.Store(true)
-		slot.Store(token)
+	ks := tx.ks
+	slot, _ := ks.documents.slotOf(key)
+	if x := slot.Load(); x != nil && x.key == string(key) && x.space == ks.mu.dbs[db].Number && x.resets == ks.Anew() && x.ownership == ks.Ownership() {
+		doc.UseIndexes(x.indexes)
+		return
 	}
-	context := documentContext{token, string(key), ks.mu.dbs[db].Number, ks.Anew(), ks.Ownership()}
-	doc.UseIndexes(&d.indexes, document.Version{Number: keyHash, Context: context}, directoryLimit(ks.budget.Load()))
+	indexes := &document.Indexes{MakeRoom: ks.makeRoomForIndex}
+	tx.KeepDocumentIndexes(db, key, indexes)
+	doc.UseIndexes(indexes)
+}
+
+// KeepDocumentIndexes records the indexes of the document at key, until that changes. indexes may be nil.
+func (tx *Tx) KeepDocumentIndexes(db int, key []byte, indexes *document.Indexes) {
+	if indexes == nil {
+		return
+	}
+	ks := tx.ks
+	slot, keyHash := ks.documents.slotOf(key)
+	if !ks.documents.inUse.Load() {
+		ks.documents.inUse.Store(true)
+	}
+	slot.Store(&indexedDocument{indexes, keyHash, string(key), ks.mu.dbs[db].Number, ks.Anew(), ks.Ownership()})
 }

@@ -8,6 +8,7 @@
 //	node.go        the encoding of nodes
 //	tree.go        access to a document that is stored in pieces
 //	index.go       cached offsets of the children of large containers
+//	seek.go        finding a child, with the same work whether or not there is such an index
 //	budget.go      the limits on a command's CPU time and memory
 //	parse.go       the JSON parser
 //	decimal.go     conversion of numbers on which strconv is slow

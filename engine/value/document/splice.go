@@ -215,6 +215,7 @@ func (s *splicer) buildTree() *Tree {
 		}
 		kept, start = x.to, start+x.n
 	}
+	edited.edit.indexes, edited.edit.splices = t.indexes, s.splices
 	edited.spans = t.appendSpans(spans, start, kept, int32(t.size))
 	return edited
 }

@@ -1,7 +1,6 @@
 package document
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"iter"
@@ -34,15 +33,20 @@ type Tree struct {
 	avoidsCopies bool
 	detached     bool // base is not the stored document
 
-	window window     // the most recently read bytes
-	recent *[8]window // cache of pieces of source
-	oldest int        // index of the entry of recent to replace next
+	window window        // the most recently read bytes
+	recent *recentPieces // cache of pieces of source
+	oldest int           // index of the entry of recent to replace next
 
-	// See UseIndexes.
-	indexes    *Indexes
-	version    Version
-	indexLimit int64
+	indexes *Indexes // nil unless t is the stored document; see UseIndexes
+	scout   *scout   // see newScout
+	// edit is set if t differs from a stored document with indexes by one Edit.
+	edit struct {
+		indexes *Indexes
+		splices []splice
+	}
 }
+
+type recentPieces [8]window
 
 // A span is a part of an edited document. It ends where the next one starts.
 type span struct {
@@ -65,6 +69,8 @@ const (
 	maxHeadSize = 1 + binary.MaxVarintLen64
 	// workPerPiece is the work that is charged for fetching a piece.
 	workPerPiece = 64
+	// bytesPerWork gives about the same work for the bytes of a piece.
+	bytesPerWork = 256
 )
 
 var (
@@ -86,7 +92,7 @@ func New(doc []byte, budget *Budget) *Tree {
 
 // OpenPieces returns the Tree of a document that is stored in pieces.
 func OpenPieces(source Source, budget *Budget) *Tree {
-	t := &Tree{budget: budget, size: source.Len(), source: source, recent: new([8]window)}
+	t := &Tree{budget: budget, size: source.Len(), source: source, recent: new(recentPieces)}
 	if t.size > MostBytes || t.nodeSize(0) != t.size {
 		budget.fail(errMalformed)
 	}
@@ -95,6 +101,11 @@ func OpenPieces(source Source, budget *Budget) *Tree {
 
 // freeSource is implemented by a Source whose pieces cost no work.
 type freeSource interface{ HasFreePieces() }
+
+func (t *Tree) paysForPieces() bool {
+	_, isFree := t.source.(freeSource)
+	return t.source != nil && !isFree
+}
 
 // Size returns the size of the document in bytes.
 func (t *Tree) Size() int { return t.size }
@@ -150,9 +161,9 @@ func (t *Tree) storedWindow(at int) window {
 			return w
 		}
 	}
-	work := workPerPiece
-	if _, free := t.source.(freeSource); free {
-		work = 0
+	work := 0
+	if t.paysForPieces() {
+		work = workPerPiece
 	}
 	if !t.budget.Spend(work) {
 		return window{}
@@ -247,13 +258,17 @@ func (t *Tree) forEachChild(at int, yield func(name, value int) bool) {
 
 // forRelevantChildren is forEachChild, but may omit the children that s finds irrelevant. s may be nil.
 func (t *Tree) forRelevantChildren(at int, s *skipper, yield func(name, value int) bool) {
-	if t.flat != nil {
+	if t.flat != nil && (s == nil || !t.usesIndex(at)) {
 		forEachChild(t.flat, at, yield)
 		return
 	}
 	head := t.Head(at)
-	object, last := KindOf(head) == Object, at+Size(head)
-	for p := at + headerSize; p < last; {
+	t.walkChildren(t.firstRelevant(at, s), at+Size(head), KindOf(head) == Object, s, yield)
+}
+
+// walkChildren is forRelevantChildren for the children in the range [first, last).
+func (t *Tree) walkChildren(first, last int, object bool, s *skipper, yield func(name, value int) bool) {
+	for p := first; p < last; {
 		if p = s.skip(t, p, last, object); p == last {
 			return
 		}
@@ -305,16 +320,13 @@ func (t *Tree) Each(at int, yield func(name []byte, value int)) {
 
 // member returns the offset of the value of an object's member, or -1.
 func (t *Tree) member(at int, wanted []byte) int {
-	if x := t.indexOf(at); x != nil {
-		return x.member(t, wanted)
-	}
-	if t.flat != nil {
+	if t.flat != nil && !t.usesIndex(at) {
 		return memberOffset(t.flat, at, wanted)
 	}
 	found, others := -1, skipUntil(t.size)
 	others.name, others.hasName = wanted, true
 	t.forRelevantChildren(at, &others, func(name, value int) bool {
-		if n := value - name - len(wanted); n > 0 && n < maxHeadSize && bytes.Equal(t.memberName(name, value), wanted) {
+		if t.isNamed(name, value, wanted) {
 			found = value
 		}
 		return found < 0
@@ -324,10 +336,7 @@ func (t *Tree) member(at int, wanted []byte) int {
 
 // Element returns the offset of the i-th element of the array at an offset. For i equal to the array's length, it returns the array's end.
 func (t *Tree) Element(at, i int) int {
-	if x := t.indexOf(at); x != nil && i < len(x.cells) {
-		return int(x.cells[i])
-	}
-	if t.flat != nil {
+	if t.flat != nil && !t.usesIndex(at) {
 		return elementOffset(t.flat, at, i)
 	}
 	head := t.Head(at)
@@ -335,8 +344,9 @@ func (t *Tree) Element(at, i int) int {
 	if i >= Len(head) {
 		return last
 	}
-	p := at + headerSize
-	for s := (skipper{until: last, most: i}); s.skipped < i && p < last; {
+	s := skipper{until: last, most: i}
+	p := t.firstRelevant(at, &s)
+	for s.skipped < i && p < last {
 		if p = s.skip(t, p, last, false); s.skipped < i && p < last {
 			p += t.nodeSize(p)
 			s.skipped++

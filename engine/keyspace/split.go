@@ -112,5 +112,8 @@ func (h *collectionHome) chargeVisit(effort int) {
 	}
 }
 
+// ChargesVisits implements collection.Home.
+func (h *collectionHome) ChargesVisits() bool { return h.tx.called }
+
 // KeepsNodes implements collection.Keeper. Under the shared lock nothing changes, and no effort decides a logged result.
 func (h *collectionHome) KeepsNodes() bool { return !h.tx.mayWait() }

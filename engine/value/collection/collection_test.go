@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -357,6 +358,11 @@ func TestStringMatchesModel(t *testing.T) {
 		if !bytes.Equal(s.AppendTo(nil, at, to), model[at:to]) {
 			t.Fatalf("bytes %d to %d differ", at, to)
 		}
+		inspected := make([]byte, to-at)
+		s.Inspect(at, to, func(offset int, part []byte) { copy(inspected[offset-at:][:len(part)], part) })
+		if !bytes.Equal(inspected, model[at:to]) {
+			t.Fatalf("bytes %d to %d differ in Inspect", at, to)
+		}
 	}
 	n, size := 0, int64(0)
 	for _, b := range m.nodes {
@@ -372,6 +378,42 @@ func TestStringMatchesModel(t *testing.T) {
 	c.Open(copied)
 	if !bytes.Equal(c.AppendTo(nil, 0, c.Len()), model) {
 		t.Fatal("the copy differs")
+	}
+}
+
+// A move must store the same pieces whether or not it runs in a script.
+func TestStringMovesMatchModel(t *testing.T) {
+	r := rand.New(rand.NewPCG(10, 10))
+	near := func(pieces int) int {
+		return max(r.IntN(pieces+1)*pieceSize+[]int{0, 0, 1, -1, r.IntN(pieceSize)}[r.IntN(5)], 0)
+	}
+	all := make([]byte, 8*pieceSize)
+	for i := range all {
+		all[i] = byte(r.Uint32())
+	}
+	for range 2000 {
+		old := all[:1+near(6)]
+		from := min(near(3), len(old)-1)
+		n := 1 + min(near(6), len(old)-from-1)
+		to := max(from+(1+near(1))*(2*r.IntN(2)-1), 0)
+		want := append(bytes.Clone(old), make([]byte, max(to+n-len(old), 0))...)
+		copy(want[to:], old[from:from+n])
+		var homes [2]*memHome
+		for i := range homes {
+			homes[i] = newMemHome(t)
+			homes[i].chargesVisits = i == 1
+			var s String
+			s.Open(homes[i])
+			s.Create(0)
+			s.Write(0, old)
+			s.Move(to, from, n)
+			if !bytes.Equal(s.AppendTo(nil, 0, s.Len()), want) {
+				t.Fatalf("moving %d of %d bytes from %d to %d gives other bytes; in a script: %v", n, len(old), from, to, i == 1)
+			}
+		}
+		if to <= len(old) && (!bytes.Equal(homes[0].root, homes[1].root) || !maps.EqualFunc(homes[0].nodes, homes[1].nodes, bytes.Equal)) {
+			t.Fatalf("moving %d of %d bytes from %d to %d gives other pieces in a script", n, len(old), from, to)
+		}
 	}
 }
 

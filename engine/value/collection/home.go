@@ -86,10 +86,16 @@ type Home interface {
 	// PeekNode fills dst with the bytes of a node from an offset on, and with zeros beyond its end. It returns false if the caller has to use Node instead.
 	PeekNode(dst []byte, id uint32, offset int) bool
 
+	// InspectNode calls visit with a node, or with nil if that does not exist, if this saves a copy. visit may run under a lock. Otherwise
+	// InspectNode returns false, and the caller has to use Node.
+	InspectNode(id uint32, visit func(node []byte)) bool
+
 	// RecycleLeaf reports that an iteration has left a leaf or a piece, so a copy of it can be reused.
 	// Only the iteration's caller may still have slices of it.
 	RecycleLeaf(id uint32)
 
+	// ChargesVisits reports whether a script is charged for the nodes that the command visits. Their sequence must then never change.
+	ChargesVisits() bool
 	// MaySweep reports whether elements may be removed in bulk (sweep.go).
 	MaySweep() bool
 	// CursorGroupBits returns the number of low bits of a hash that scan cursors omit.

@@ -12,14 +12,15 @@ import (
 // memHome is a Home on the Go heap. It checks that nodes are used correctly. It moves every resized node and overwrites the old copy, which
 // exposes stale slices.
 type memHome struct {
-	t          testing.TB
-	root       []byte
-	enc        value.Encoding
-	nodes      map[uint32][]byte
-	lastNumber uint64
-	due        int64 // the argument of the last call to Due
-	now        int64
-	seed       uint64
+	chargesVisits bool
+	t             testing.TB
+	root          []byte
+	enc           value.Encoding
+	nodes         map[uint32][]byte
+	lastNumber    uint64
+	due           int64 // the argument of the last call to Due
+	now           int64
+	seed          uint64
 }
 
 func newMemHome(t testing.TB) *memHome { return &memHome{t: t, nodes: map[uint32][]byte{}, seed: 42} }
@@ -93,6 +94,10 @@ func (m *memHome) Renew(keep []uint32) uint64 {
 }
 
 func (m *memHome) MaySweep() bool { return true }
+
+func (m *memHome) ChargesVisits() bool { return m.chargesVisits }
+
+func (m *memHome) InspectNode(uint32, func([]byte)) bool { return false }
 
 // A memHome has all nodes in memory, and offers none of the shortcuts.
 func (m *memHome) KeepsSizesExact() bool             { return false }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"iter"
 	"slices"
+	"sync"
 )
 
 // String is a string that is too long for its key's entry. It is stored in pieces of equal length, and each piece is a
@@ -175,6 +176,27 @@ func (s *String) Range(from, to int) iter.Seq[[]byte] {
 	}
 }
 
+// Inspect is like Range, but omits the zeros that are not stored, and passes each part's offset. It saves copying the parts, so visit must
+// return quickly, and must not use the transaction.
+func (s *String) Inspect(from, to int, visit func(offset int, part []byte)) {
+	s.load()
+	visitPiece := func(piece []byte) {
+		at := from % pieceSize
+		if end := min(at+to-from, len(piece)); at < end {
+			visit(from, piece[at:end])
+		}
+	}
+	visitNode := func(node []byte) { visitPiece(node[min(1, len(node)):]) }
+	for ; from < to; from += pieceSize - from%pieceSize {
+		id := uint32(from / pieceSize)
+		readAheadPieces(s.home, &s.root, id, to)
+		if !s.home.InspectNode(id, visitNode) {
+			visitPiece(s.readPiece(id))
+			s.home.RecycleLeaf(id)
+		}
+	}
+}
+
 // HasBits reports whether all bits at the given offsets are set. Bit 0 is the lowest bit of the first byte. The bits
 // must lie within the string.
 func (s *String) HasBits(offsets []uint64) bool {
@@ -240,9 +262,19 @@ func (s *String) Piece(at int) (start int, piece []byte) {
 // PieceSize is the length of the pieces of a String, in bytes.
 const PieceSize = pieceSize
 
+type moveBuffer [4 * pieceSize]byte
+
+var moveBuffers = sync.Pool{New: func() any { return new(moveBuffer) }}
+
 // Move copies n bytes within the string, and extends it if necessary. The ranges may overlap.
 func (s *String) Move(to, from, n int) {
-	buffer := make([]byte, 0, min(n, 4*pieceSize))
+	space := moveBuffers.Get().(*moveBuffer)
+	defer moveBuffers.Put(space)
+	buffer := space[:0]
+	if max(to-from, from-to) < pieceSize && !s.home.ChargesVisits() {
+		s.shift(from, n, to-from, buffer)
+		return
+	}
 	for done := 0; done < n; done += len(buffer) {
 		size := min(n-done, cap(buffer))
 		at := done
@@ -251,6 +283,39 @@ func (s *String) Move(to, from, n int) {
 		}
 		buffer = s.AppendTo(buffer[:0], from+at, from+at+size)
 		s.Write(to+at, buffer)
+	}
+}
+
+// shift is Move by a distance of less than a piece. Only the bytes that move to another piece pass through the buffer.
+func (s *String) shift(from, n, distance int, buffer []byte) {
+	to := from + distance
+	if length := s.Len(); to+n > length {
+		s.Write(length, zeros[:to+n-length])
+	}
+	first, last := to/pieceSize, (to+n-1)/pieceSize
+	for i := range last - first + 1 {
+		id := first + i
+		if distance > 0 {
+			id = last - i
+		}
+		start, end := id*pieceSize, (id+1)*pieceSize
+		source := span{max(to, start) - distance, min(to+n, end) - distance}
+		inside, outside := span{max(source.from, start), min(source.to, end)}, span{source.from, min(source.to, start)}
+		if distance < 0 {
+			outside = span{max(source.from, end), source.to}
+		}
+		buffer = s.AppendTo(buffer[:0], outside.from, outside.to)
+		before := s.root
+		piece := s.piece(uint32(id), max(source.to+distance, inside.to)-start)
+		if inside.from < inside.to {
+			move(piece, inside.from+distance-start, inside.from-start, inside.to-inside.from)
+		}
+		if len(buffer) > 0 {
+			copy(piece[outside.from+distance-start:], buffer)
+		}
+		if s.root != before {
+			s.saveRoot()
+		}
 	}
 }
 

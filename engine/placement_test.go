@@ -108,8 +108,13 @@ func TestMigrationRelocatesDisplacedCollections(t *testing.T) {
 }
 
 // TestDisplacedCollectionsMatchCopiedOnes checks that random commands have the same results whether RENAME and MOVE leave a large
-// collection's nodes in place or, as at feature level 3, copy them.
+// collection's nodes in place or copy them, as feature level 3 does with all, and level 14 with those below 1 MiB.
 func TestDisplacedCollectionsMatchCopiedOnes(t *testing.T) {
+	t.Run("large", func(t *testing.T) { compareDisplacedWithCopied(t, 9, 3) })
+	t.Run("smaller", func(t *testing.T) { compareDisplacedWithCopied(t, 15, 14) })
+}
+
+func compareDisplacedWithCopied(t *testing.T, level, modelLevel uint8) {
 	r := rand.New(rand.NewPCG(5, 6))
 	model, s := newShard(t, "model"), newShard(t, "shard")
 	defer func() { model.close(); s.close() }()
@@ -137,11 +142,11 @@ func TestDisplacedCollectionsMatchCopiedOnes(t *testing.T) {
 			db, words = 0, []string{"RENAME", "d", "a"}
 		case r.IntN(8) == 0:
 			words = largeValue(r.IntN(4), key())
-			if len(words) > 3 && r.IntN(2) == 0 {
+			if level >= 15 && len(words) > 3 {
 				words = words[:2+2*(1+r.IntN(40))] // near the size from which a collection is displaced
 			}
 		}
-		if got, want := s.atLevel(15, clock, db, words...), model.atLevel(3, clock, db, words...); got != want {
+		if got, want := s.atLevel(level, clock, db, words...), model.atLevel(modelLevel, clock, db, words...); got != want {
 			t.Fatalf("step %d: %.40q = %.60q, want %.60q", i, words[:2], got, want)
 		}
 		if got, want := s.Keys().Stats().Nodes, model.Keys().Stats().Nodes; got != want {

@@ -82,12 +82,20 @@ func (t *stringView) countBits(first, last uint64) int64 {
 	if t.long == nil {
 		return value.CountBits(t.whole, first, last)
 	}
-	tx, n := t.tx, int64(0)
-	tx.WillVisit(int(last-first) / 8 / collection.PieceSize)
-	if tx.Cold() {
-		return 0
+	if t.tx.Mode() == keyspace.Detached {
+		return countBitsInPlace(t.long, first, last)
 	}
-	t.long.Inspect(int(first>>3), int(last>>3)+1, func(offset int, part []byte) {
+	t.tx.WillVisit(int(last-first) / 8 / collection.PieceSize)
+	n := int64(0)
+	for p := range t.bitParts(first, last) {
+		n += value.CountBits(p.bytes, p.first, p.last)
+	}
+	return n
+}
+
+// countBitsInPlace is countBits for a view, out of which bitParts would copy each piece.
+func countBitsInPlace(s *collection.String, first, last uint64) (n int64) {
+	s.Inspect(int(first>>3), int(last>>3)+1, func(offset int, part []byte) {
 		start := uint64(offset) * 8
 		n += value.CountBits(part, max(first, start)-start, min(last-start, uint64(len(part))*8-1))
 	})

@@ -176,6 +176,7 @@ func (l *Loop) pollUpstreams() {
 			leader = l.host.leaderOf(rt, u.shard)
 			leaders[u.shard] = leader
 		}
+		u.session.replies.Flush() // EXEC may wait long for a leader
 		if u.MayBlock() {
 			witness.StreamOf(u.Ledger()).RequestReleases()
 		}

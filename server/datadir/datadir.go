@@ -7,7 +7,7 @@
 //	dir/raft.db      terms and votes of all shards
 //	dir/node.json    the identity of this node; node.json-copy has it too
 //	dir/node.json-…  its last address, its generation, its records of its peers, and a birth time (address.go, member.go, original.go)
-//	dir/node.json-tickets  which replies to pops it has sent (server/internal/forwarding/redelivery/trail.go)
+//	dir/node.json-tickets  which replies to pops it has sent, unless that is in memory (server/internal/forwarding/redelivery/trail_file.go)
 //	dir/applied.json the configuration that the node has applied to its cluster; applied.json-copy has it too
 //	dir/admin.token  gives the server's OS user access to the admin API
 //	dir/reserve/     space that is released when the disk is full (server/internal/limits/diskspace/reserve_compactions.go)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -18,7 +17,6 @@ import (
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/forwarding/redelivery"
 	"github.com/larder-db/larder/server/internal/platform/background"
-	"github.com/zeebo/xxh3"
 )
 
 // This file connects the node to package redelivery.
@@ -28,29 +26,25 @@ const unconfirmedPollInterval = 100 * time.Millisecond
 
 // deliveries is the node's state for redelivery.
 type deliveries struct {
-	outbox   *redelivery.Outbox
-	returned atomic.Int64 // elements
-	doubtful atomic.Int64 // notes
-	hasTrail bool         // used only while the node starts or closes
+	outbox    *redelivery.Outbox
+	returned  atomic.Int64 // elements
+	doubtful  atomic.Int64 // notes
+	trailFile redelivery.TrailFile
+	hasTrail  bool // used only while the node starts or closes
 }
 
 // openOutbox creates the record of this process's tickets, with the outcomes that the previous one has left.
 func (n *Node) openOutbox(id metadata.NodeID) {
 	n.deliveries.outbox = redelivery.NewOutbox(id, n.Random())
-	if _, err := os.Stat(n.trailPath()); err == nil || n.options.Files != nil {
+	path, _ := filepath.Abs(filepath.Join(n.config.Load().Dir, datadir.TrailName)) // after an error, opening "" fails
+	n.deliveries.trailFile = redelivery.TrailFile{Node: id, Path: path, MemoryDir: redelivery.LastingMemory(), Failed: n.warnOfNoTrail}
+	if n.options.Files != nil || n.deliveries.trailFile.Exists() {
 		n.useTrail()
 	}
 }
 
-// trailPath returns the file of the trail. A store to it can wait for a stalled disk, so it is in the directory in memory that systemd
-// provides, if there is one. Other such directories do not outlast a container's restart.
-func (n *Node) trailPath() string {
-	dir := n.config.Load().Dir
-	inMemory, _, _ := strings.Cut(os.Getenv("RUNTIME_DIRECTORY"), ":")
-	if absolute, err := filepath.Abs(dir); err == nil && inMemory != "" {
-		return filepath.Join(inMemory, fmt.Sprintf("tickets-%016x", xxh3.HashString(absolute)))
-	}
-	return filepath.Join(dir, datadir.TrailName)
+func (n *Node) warnOfNoTrail(err error) {
+	n.log.Warn("cannot record which pops are answered, so a crash can lose those in flight; repair the disk, and restart", "error", err)
 }
 
 // useTrail opens or creates the outbox's trail, unless that is open. A node creates it only once it has joined its cluster, so that a
@@ -59,37 +53,41 @@ func (n *Node) useTrail() {
 	if n.deliveries.hasTrail {
 		return
 	}
-	warn := func(err error) {
-		n.log.Warn("cannot record which pops are answered, so a crash can lose those in flight; repair the disk, and restart",
-			"error", err)
-	}
-	trail, err := n.openTrail(warn)
+	trail, err := n.openTrail()
 	if err != nil {
-		warn(err)
+		n.warnOfNoTrail(err)
 		return
 	}
 	n.deliveries.outbox.UseTrail(trail)
 	n.deliveries.hasTrail = true
 }
 
-// openTrail returns the trail at trailPath. A simulated file system provides the memory for it, or else there is none.
-func (n *Node) openTrail(failed func(error)) (*redelivery.Trail, error) {
+// openTrail returns the node's trail. A simulated file system provides the memory for it, or else there is none.
+func (n *Node) openTrail() (*redelivery.Trail, error) {
 	if simulated, ok := n.options.Files.(interface{ MappedWords(int) []atomic.Uint64 }); ok {
 		return redelivery.NewTrail(simulated.MappedWords(redelivery.TrailWords)), nil
 	}
 	if n.options.Files != nil {
 		return nil, nil
 	}
-	dir, err := os.Open(filepath.Dir(n.trailPath()))
+	file := n.deliveries.trailFile
+	dir, err := os.Open(filepath.Dir(file.Path))
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = dir.Close() }() // it is only read
-	cacheID := cmp.Or(n.options.BootID, fsutil.BootID())
-	if cacheID != "" {
-		cacheID = fmt.Sprint(cacheID, " ", fsutil.MountID(dir.Fd()))
+	if boot := cmp.Or(n.options.BootID, fsutil.BootID()); boot != "" {
+		file.CacheID = fmt.Sprint(boot, " ", fsutil.MountID(dir.Fd()))
 	}
-	return redelivery.OpenTrail(n.trailPath(), cacheID, failed)
+	if file.MemoryDir != "" {
+		trail, err := file.OpenInMemory()
+		if err == nil {
+			return trail, nil
+		}
+		n.log.Warn("recording the answered pops in the data directory, so they can block other clients if its disk stalls; provide 1 MB in /dev/shm",
+			"error", err)
+	}
+	return file.OpenOnDisk()
 }
 
 // closeTrail reverses useTrail. The node must have no clients.
@@ -197,6 +195,6 @@ func (h resolverHost) noteReturned(elements int64, silent bool) {
 func (h resolverHost) noteDoubted(db int, key string, notes int64) {
 	n := h.shard.Node
 	n.deliveries.doubtful.Add(notes)
-	n.log.Warn("popped elements may not have reached their clients, whose node was lost; with REDELIVER yes they would return",
+	n.log.Warn("popped elements may not have reached their clients, because a node or a connection has failed; with REDELIVER yes they would return",
 		"database", db, "key", key, "pops", notes)
 }

@@ -145,6 +145,7 @@ func (h *Host) Open(net *transport.Server) {
 		l.timing.Init(timedLoop{l}, h.Node.Waits().NewMeter())
 		l.updateShare()
 		l.ticketPoller = tickets.NewPoller(h.Node.Outbox(), tl.Post)
+		l.popSender = h.Node.Outbox().NewSender()
 		l.deadlines.Init(tl.Post, wait.expire)
 		l.poller.Init(tl.Post, func() { l.acks = nil })
 		h.loops = append(h.loops, l)

@@ -122,7 +122,8 @@ type loopOutput struct {
 	iteration    uint64 // number of completed event loop iterations
 	scheduler    replies.Scheduler
 	ticketPoller *tickets.Poller
-	batchSerials uint64 // the latest batch.serial
+	popSender    transport.SendWatcher // records how far the replies of tickets are sent
+	batchSerials uint64                // the latest batch.serial
 }
 
 // loopMonitors is a loop's state for MONITOR.

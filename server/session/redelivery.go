@@ -48,8 +48,7 @@ func (c *call) mayHaveTicket() bool { return !c.silent && !c.importer }
 // issueTicket returns a ticket for a pop of a direct client, or nil if too many are open.
 func (s *session) issueTicket(c *call) *tickets.Ticket {
 	if s.tickets == nil {
-		s.tickets = s.loop.ticketPoller.NewQueue(s.conn, &s.replies)
-		s.conn.WatchSends(s.tickets)
+		s.tickets = s.loop.ticketPoller.NewQueue(s.conn)
 	}
 	if c.entry.takesJobs {
 		return s.tickets.IssueNext()
@@ -156,23 +155,40 @@ func (s *session) deliverWithTickets(c *call, o *outcome, reply resp.Reply) {
 		s.deliver(c, reply)
 		return
 	}
-	minEnd := s.conn.OutputEnd() + uint64(reply.Len())
-	if c.delivery == afterCalls {
-		s.queueReply(reply) // sendReply could send it before the ticket is marked
-	} else {
-		s.deliver(c, reply)
-	}
 	t.Source = tickets.Source{DB: int16(c.db), Slot: int16(c.slot)}
 	t.Redelivers = s.host.Node.DatabaseSettings(c.db).Redeliver
-	s.tickets.Answered(t, c.callsUntilSent(s.replies.Issued()), minEnd, o.hasElements())
+	switch {
+	case !s.tickets.Answered(t, o.hasElements()):
+		s.deliver(c, reply)
+	case s.isReplyDue(c):
+		s.replies.Send(reply) // deliver could pass it to the kernel unwatched, or append further replies
+		s.noteWritten(t)
+		s.deliver(c, resp.Reply{})
+	case c.delivery == inSequence:
+		s.replies.HoldWorkBehind(c.seq, func() { s.noteWritten(t) }, heldTicketSize)
+		s.deliver(c, reply)
+	default:
+		s.deliver(c, reply)
+		s.replies.HoldWork(func() { s.noteWritten(t) }, heldTicketSize)
+	}
 }
 
-// callsUntilSent returns how many of the session's calls must have finished for the reply to be in the output. issued is their number.
-func (c *call) callsUntilSent(issued uint64) uint64 {
+// heldTicketSize is the memory for watching a reply that waits for earlier ones, in bytes.
+const heldTicketSize = 96
+
+// isReplyDue reports whether the reply to a call is the next one in the output.
+func (s *session) isReplyDue(c *call) bool {
 	if c.delivery == inSequence {
-		return c.seq + 1
+		return c.seq == s.replies.Finished()
 	}
-	return issued
+	return c.delivery == atOnce || s.replies.Unfinished() == 0
+}
+
+// noteWritten must be called right after the reply of a ticket has had its turn.
+func (s *session) noteWritten(t *tickets.Ticket) {
+	if s.tickets.Written(t, s.replies.HasEnded()) {
+		s.conn.WatchSend(s.loop.popSender, t.Number)
+	}
 }
 
 // reportReset reports pops that may have been read although they return.

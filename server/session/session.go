@@ -258,7 +258,6 @@ func (s *session) resumeCommands() {
 	if s.timing.IsThrottled() && s.waits.kind == nil {
 		s.timing.EndThrottling()
 	}
-	s.tickets.LocateHeld()
 	s.deliverDelayed()
 	for _, u := range s.upstreams {
 		u.resumeReading()

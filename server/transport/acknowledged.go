@@ -38,7 +38,7 @@ func (c *Conn) ExpectAck() (offset uint64) {
 	if !c.acks.isWaiting() {
 		c.acks.progressAt = c.loop.now
 	}
-	c.acks.expected = c.OutputEnd()
+	c.acks.expected = c.outputEnd()
 	if c.acks.inferred {
 		c.markDirty() // for markAnswerable, if the output has already been flushed
 	}

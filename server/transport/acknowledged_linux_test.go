@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/internal/sys/nonblock"
 	"golang.org/x/sys/unix"
 )
 
@@ -151,50 +150,4 @@ func TestAcknowledgementsAreInferredFromInput(t *testing.T) {
 	})
 	receive(t, "the end", h.reasons)
 	wantAcknowledged("after a command that preceded the reply", first)
-}
-
-// sendLog is a SendWatcher that records the offset up to which the output may be in the kernel.
-type sendLog struct {
-	conn           *Conn
-	before, actual uint64
-	receipt        *nonblock.Receipt
-	counted        uint64
-}
-
-func (l *sendLog) AwaitsSend() bool { return true }
-
-func (l *sendLog) BeforeSend(_ uint64, canCount bool) *nonblock.Receipt {
-	l.before, l.receipt = l.conn.OutputEnd(), nil
-	if canCount {
-		l.receipt = new(nonblock.Receipt)
-	}
-	return l.receipt
-}
-
-func (l *sendLog) AfterSend(offset uint64) {
-	l.actual = offset
-	if l.receipt != nil {
-		l.counted += l.receipt.Bytes()
-	}
-}
-
-func TestWatcherLearnsWhatStaysInTheProcess(t *testing.T) {
-	const size = 32 << 20 // more than the sockets hold
-	h := newHouse(t, "epoll")
-	h.client()
-	conn := receive(t, "the connection", h.conns)
-	log := &sendLog{conn: conn}
-	onLoop(t, conn, func() bool { conn.WatchSends(log); return true })
-	writeMarked(t, conn, strings.Repeat("x", size))
-	var got sendLog
-	waitFor(t, "a send", func() bool {
-		got = onLoop(t, conn, func() sendLog { return *log })
-		return got.actual > 0
-	})
-	if got.before != size || got.actual >= size {
-		t.Errorf("%d bytes were announced and %d sent, want %d and fewer", got.before, got.actual, size)
-	}
-	if got.counted != got.actual {
-		t.Errorf("the receipts have %d bytes, want %d", got.counted, got.actual)
-	}
 }

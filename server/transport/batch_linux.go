@@ -87,7 +87,7 @@ func (p *epoll) sendBatch(dirty []*Conn) {
 		if t.ring.full() {
 			break
 		}
-		if c.isSendAwaited() { // the results of a ring do not outlive the process
+		if len(c.watched) > 0 { // the results of a ring do not outlive the process
 			continue
 		}
 		t.ring.add(ringSend, s.sysfd, c.out.tail, len(t.sockets))

@@ -8,7 +8,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/larder-db/larder/internal/sys/nonblock"
 	"github.com/larder-db/larder/server/internal/limits/spool"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -35,10 +34,10 @@ type Conn struct {
 
 	out           output
 	lastRead      time.Time
-	pausedInputAt time.Time         // see InputDelay
-	acks          *ackState         // nil until ExpectAck is called
-	sendWatcher   SendWatcher       // may be nil
-	receipt       *nonblock.Receipt // the watcher's, during a flush; may be nil
+	pausedInputAt time.Time      // see InputDelay
+	acks          *ackState      // nil until ExpectAck is called
+	sendWatcher   SendWatcher    // nil until WatchSend is called
+	watched       watchedReplies // those that end in out
 
 	peerHungUp atomic.Bool   // a hang-up of which the kernel knows nothing: that of a channel, or a TLS alert
 	records    atomic.Uint32 // see HasUndecryptedInput
@@ -334,7 +333,7 @@ func (c *Conn) finishTurn() {
 	if !c.closing {
 		c.markAnswerable()
 		var err error
-		if drained, err = c.flush(); err != nil {
+		if drained, err = c.link.flush(c); err != nil {
 			c.fail(err)
 		}
 	}

@@ -15,17 +15,16 @@ func unreadInKernel(fd int) int {
 
 // unacknowledgedInKernel returns the number of bytes written to a socket that the peer has not acknowledged. For a Unix socket,
 // it is the memory of the bytes that the peer has not read.
-func unacknowledgedInKernel(fd int) (bytes uint64, ok bool) {
-	var n uint32
-	// The call never blocks, and each job of a worker needs one.
-	_, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(fd), unix.SIOCOUTQ, uintptr(unsafe.Pointer(&n)))
-	return uint64(n), errno == 0
-}
+func unacknowledgedInKernel(fd int) (bytes uint64, ok bool) { return queueLength(fd, unix.SIOCOUTQ) }
 
 // untransmittedInKernel returns the number of bytes written to a TCP socket that have never left it.
-func untransmittedInKernel(fd int) (bytes uint64, ok bool) {
-	n, err := unix.IoctlGetUint32(fd, unix.SIOCOUTQNSD)
-	return uint64(n), err == nil
+func untransmittedInKernel(fd int) (bytes uint64, ok bool) { return queueLength(fd, unix.SIOCOUTQNSD) }
+
+// queueLength returns the result of an ioctl, or 0. It bypasses the scheduler: the call never blocks, and each job of a worker needs it.
+func queueLength(fd int, request uintptr) (bytes uint64, ok bool) {
+	var n uint32
+	_, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(fd), request, uintptr(unsafe.Pointer(&n)))
+	return uint64(n), errno == 0
 }
 
 // kernelHidesAcks reports whether unacknowledgedInKernel fails or always returns 0, as it does under gVisor.

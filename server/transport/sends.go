@@ -1,47 +1,67 @@
 package transport
 
 import (
-	"errors"
-	"syscall"
-
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/internal/sys/nonblock"
 )
 
-// SendWatcher learns when a connection passes its output to the kernel. Its methods are called on the loop.
+// A SendWatcher records how far certain replies have come, so that it knows even if the process is killed. A reply stays unsent
+// until the one system call that can pass its last byte to the kernel. The methods are called on the loop.
 type SendWatcher interface {
-	// AwaitsSend reports whether the output has a part that the watcher cares about. Otherwise it may be sent without notice.
-	AwaitsSend() bool
-	// BeforeSend is called just before the kernel may get all of the output from an offset on. If canCount is set, it may return a
-	// receipt for the bytes that the kernel gets until AfterSend. With TLS, those are more than the output's.
-	BeforeSend(offset uint64, canCount bool) *nonblock.Receipt
-	// AfterSend reports that the output beyond an offset stays in the process until the next BeforeSend.
-	AfterSend(offset uint64)
+	// BeginSend is called before such a call. It returns an empty receipt for it, or nil if it has none.
+	BeginSend() *nonblock.Receipt
+	// MarkSending reports that a reply is in doubt once that receipt has the given bytes. Another mark follows the call.
+	MarkSending(reply, bytes uint64)
+	// MarkUnsent reports that the end of a reply is still in the process.
+	MarkUnsent(reply uint64)
+	// MarkInDoubt reports that the peer may or may not get a reply if the socket is closed now.
+	MarkInDoubt(reply uint64)
+	// MarkSent reports that the kernel has transmitted a reply.
+	MarkSent(reply uint64)
 }
 
-// countingLink is a link whose flush writes through Conn.receipt.
-type countingLink interface{ usesReceipt() }
+// A watchedReply is a reply whose last byte is still in the process.
+type watchedReply struct{ id, end uint64 }
 
-// WatchSends sets the connection's watcher. It is not told about the output of WriteNow.
-func (c *Conn) WatchSends(w SendWatcher) { c.sendWatcher = w }
+// watchedReplies are ordered by their ends, which are offsets in one stream of bytes.
+type watchedReplies []watchedReply
 
-// OutputEnd returns the offset at which the output so far ends.
-func (c *Conn) OutputEnd() uint64 { return c.sent + uint64(c.out.size()) }
-
-func (c *Conn) isSendAwaited() bool { return c.sendWatcher != nil && c.sendWatcher.AwaitsSend() }
-
-// flush is link.flush with calls of the watcher.
-func (c *Conn) flush() (drained bool, err error) {
-	if !c.isSendAwaited() {
-		return c.link.flush(c)
+// upTo returns the replies that end at or before an offset.
+func (w watchedReplies) upTo(offset uint64) watchedReplies {
+	n := 0
+	for n < len(w) && w[n].end <= offset {
+		n++
 	}
-	end := c.OutputEnd()
-	_, canCount := c.link.(countingLink)
-	c.receipt = c.sendWatcher.BeforeSend(c.sent, canCount)
-	drained, err = c.link.flush(c)
-	c.receipt = nil
-	if !errors.Is(err, syscall.EFAULT) { // see nonblock.Receipt.Write
-		end = c.sent
+	return w[:n]
+}
+
+// drop removes the first n replies.
+func (w *watchedReplies) drop(n int) {
+	switch {
+	case n < len(*w):
+		*w = (*w)[n:]
+	case cap(*w) == 1: // a worker reuses it
+		*w = (*w)[:0]
+	default:
+		*w = nil
 	}
-	c.sendWatcher.AfterSend(end)
-	return drained, err
+}
+
+// WatchSend reports the progress of the reply that has just been written to w, which must always be the same. WriteNow must not
+// have written that reply.
+func (c *Conn) WatchSend(w SendWatcher, reply uint64) {
+	invariants.Check(c.out.size() > 0 || c.closing, "transport: a reply is watched after it was sent")
+	c.sendWatcher = w
+	c.watched = append(c.watched, watchedReply{reply, c.outputEnd()})
+}
+
+// outputEnd returns the offset at which the output so far ends.
+func (c *Conn) outputEnd() uint64 { return c.sent + uint64(c.out.size()) }
+
+// doubtWatched is called before a link that cannot follow the replies gets all of the output.
+func (c *Conn) doubtWatched() {
+	for _, r := range c.watched {
+		c.sendWatcher.MarkInDoubt(r.id)
+	}
+	c.watched.drop(len(c.watched))
 }

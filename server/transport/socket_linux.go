@@ -176,11 +176,8 @@ func (s *socket) updateEvents(drained, wantsInput bool) error {
 // writeOutput writes until the output is empty, the socket is full, or maxFlush bytes have been written.
 func (s *socket) writeOutput(out *output) error {
 	n, errno, written := s.sent.take()
-	if written && s.c.receipt != nil { // the watcher's offset precedes the batched send
-		s.c.receipt.Set(uint64(n))
-	}
 	if !written && len(out.chunks) == 0 && len(out.tail) > 0 { // the common case: one short buffer
-		n, errno = s.c.receipt.Write(s.sysfd, out.tail)
+		n, errno = s.sendOutput(out.tail)
 		written = true
 	}
 	if written {
@@ -203,7 +200,7 @@ func (s *socket) writeOutput(out *output) error {
 		var errno unix.Errno
 		if first := out.chunks[0].spooled; first == nil {
 			n, errno = s.writeChunks(out.chunks)
-		} else if err := first.Peek(func(data []byte) { n, errno = s.c.receipt.Write(s.sysfd, data) }); err != nil {
+		} else if err := first.Peek(func(data []byte) { n, errno = s.sendOutput(data) }); err != nil {
 			return fmt.Errorf("transport: %w", err)
 		}
 		if errno != 0 && errno != unix.EINTR {
@@ -226,9 +223,9 @@ func writeError(errno unix.Errno) error {
 
 // writeChunks writes the chunks before the first spooled one.
 func (s *socket) writeChunks(chunks []chunk) (n int, errno unix.Errno) {
-	if len(chunks) == 1 || s.c.receipt != nil {
+	if len(chunks) == 1 || len(s.c.watched) > 0 {
 		b := chunks[0].b[chunks[0].off:]
-		return s.c.receipt.Write(s.sysfd, b[:min(len(b), maxFlush)])
+		return s.sendOutput(b[:min(len(b), maxFlush)])
 	}
 	var array [maxVector][]byte
 	vector := array[:0]
@@ -247,8 +244,8 @@ func (s *socket) writeChunks(chunks []chunk) (n int, errno unix.Errno) {
 	return n, 0
 }
 
-// usesReceipt implements countingLink.
-func (s *socket) usesReceipt() {}
+// sendOutput writes b, with which the output begins.
+func (s *socket) sendOutput(b []byte) (int, unix.Errno) { return s.send(b, s.c.sent, &s.c.watched) }
 
 // tryWrite implements link.
 func (s *socket) tryWrite(p []byte) int {

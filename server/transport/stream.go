@@ -211,6 +211,7 @@ func (st *stream) deliverInput() {
 
 // flush implements link. It moves the output to the writer's queue.
 func (st *stream) flush(c *Conn) (drained bool, err error) {
+	c.doubtWatched()
 	c.out.seal()
 	st.mu.Lock()
 	if n := c.out.bytes; n > 0 {

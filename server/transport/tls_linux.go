@@ -14,6 +14,8 @@ import (
 const (
 	// maxSealed bounds the plaintext that is encrypted for one write, and thereby the ciphertext that waits for a full socket.
 	maxSealed = 64 << 10
+	// maxSealedRecords ends a write's ciphertext earlier if that has many short records.
+	maxSealedRecords = 2 * maxSealed
 	// maxUnwritten bounds that ciphertext together with the replies to key updates, which a peer can request without reading.
 	maxUnwritten = 4 * maxSealed
 )
@@ -55,6 +57,9 @@ type tlsSocket struct {
 	readErr   error  // the error or EOF that has ended the input
 	unwritten []byte // records that the socket has not taken
 	plainSize int    // of the output in unwritten
+
+	written       uint64         // bytes that the socket has taken from writeSealed
+	sealedReplies watchedReplies // those that end in unwritten or scratch.sealed, by their offsets in the ciphertext
 
 	leftoversPosted bool // a call of readLeftovers is pending
 }
@@ -174,7 +179,8 @@ func (s *tlsSocket) writeSealed() error {
 		memory.Add(-int64(len(s.unwritten)))
 		records = append(s.unwritten, records...)
 	}
-	n, errno := s.c.receipt.Write(s.sysfd, records)
+	n, errno := s.send(records, s.written, &s.sealedReplies)
+	s.written += uint64(n)
 	switch rest := records[n:]; {
 	case len(rest) == 0:
 		s.unwritten, s.plainSize = nil, 0
@@ -198,11 +204,8 @@ func (s *tlsSocket) flush(c *Conn) (drained bool, err error) {
 	}
 	for written := 0; err == nil && s.unwritten == nil && c.out.size() > 0 && written < maxFlush; {
 		if s.plainSize, err = s.seal(&c.out); err != nil {
-			s.scratch.sealed = s.scratch.sealed[:0]
+			s.scratch.sealed, s.sealedReplies = s.scratch.sealed[:0], nil
 			return false, fmt.Errorf("transport: write: %w", err)
-		}
-		if c.acks != nil {
-			c.acks.records.endGroup(s.plainSize)
 		}
 		written += s.plainSize
 		c.recordWrite(s.plainSize)
@@ -231,23 +234,50 @@ func (s *tlsSocket) readLeftovers() {
 	}
 }
 
-// seal encrypts and removes up to maxSealed bytes of output, and returns their number.
+// seal encrypts and removes up to maxSealed bytes of output, and returns their number. No records may be unwritten.
 func (s *tlsSocket) seal(out *output) (total int, err error) {
-	if len(out.chunks) == 0 && len(out.tail) <= maxSealed { // the common case: one short buffer
-		total, err = s.tls.Write(out.tail)
+	if len(out.chunks) == 0 && len(out.tail) <= maxSealed && len(s.c.watched) <= 1 { // the common case: one short buffer
+		total, err = s.encrypt(out.tail, s.c.sent)
 		out.recycleTail()
 		return total, err
 	}
 	out.seal()
-	for err == nil && out.bytes > 0 && total < maxSealed {
+	for err == nil && out.bytes > 0 && total < maxSealed && len(s.scratch.sealed) < maxSealedRecords {
 		var n int
-		if readErr := out.chunks[0].peek(func(data []byte) { n, err = s.tls.Write(data[:min(len(data), maxSealed-total)]) }); readErr != nil {
+		encrypt := func(data []byte) { n, err = s.encrypt(data[:min(len(data), maxSealed-total)], s.c.sent+uint64(total)) }
+		if readErr := out.chunks[0].peek(encrypt); readErr != nil {
 			return total, readErr
 		}
 		out.consume(n)
 		total += n
 	}
 	return total, err
+}
+
+// encrypt seals data, which begins at an offset in the output, until the records reach maxSealedRecords. A watched reply ends its
+// record, because the peer can read it only once that is complete, and the size of a record does not tell that of its plaintext.
+func (s *tlsSocket) encrypt(data []byte, offset uint64) (total int, err error) {
+	c := s.c
+	for total < len(data) && len(s.scratch.sealed) < maxSealedRecords {
+		end := len(data)
+		endsReply := len(c.watched) > 0 && c.watched[0].end <= offset+uint64(end)
+		if endsReply {
+			end = int(c.watched[0].end - offset)
+		}
+		n, err := s.tls.Write(data[total:end])
+		total += n
+		if err != nil {
+			return total, err
+		}
+		if c.acks != nil {
+			c.acks.records.endGroup(n)
+		}
+		if endsReply {
+			s.sealedReplies = append(s.sealedReplies, watchedReply{c.watched[0].id, s.written + uint64(len(s.scratch.sealed))})
+			c.watched.drop(1)
+		}
+	}
+	return total, nil
 }
 
 // tryWrite implements link. It would save no copy, because records are encrypted into a buffer in any case.

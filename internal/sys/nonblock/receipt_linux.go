@@ -7,19 +7,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var _ [unix.SizeofMsghdr]byte = [unsafe.Offsetof(Receipt{}.counts)]byte{}
+var _ [unix.SizeofMsghdr]byte = [unsafe.Offsetof(Receipt{}.count)]byte{}
 
-// Write is write(2) for a socket, and adds the result to the receipt, which may be nil. b must not be on a stack. After EFAULT, the
+// Write is write(2) for a socket, and stores the result in the receipt, which is nil or empty. b must not be on a stack. After EFAULT, the
 // bytes may have been sent without being counted.
 func (r *Receipt) Write(fd int, b []byte) (int, unix.Errno) {
 	if r == nil {
 		return Write(fd, b)
 	}
-	before := r.Bytes()
-	r.Set(before)
 	r.vector = [2]uint64{uint64(uintptr(unsafe.Pointer(unsafe.SliceData(b)))), uint64(len(b))}
 	r.header = [7]uint64{2: uint64(uintptr(unsafe.Pointer(&r.vector))), 3: 1} // msg_iov and msg_iovlen
 	_, _, errno := unix.RawSyscall6(unix.SYS_SENDMMSG, uintptr(fd), uintptr(unsafe.Pointer(r)), 1, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL, 0, 0)
 	runtime.KeepAlive(b)
-	return int(r.Bytes() - before), errno
+	return int(r.Bytes()), errno
 }

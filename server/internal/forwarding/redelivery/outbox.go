@@ -4,8 +4,8 @@
 //
 //  2. The pop is logged with the ticket, and keeps its elements in the shard's state (keyspace.Unconfirmed).
 //
-//  3. The node marks the ticket sent as it passes the reply to the kernel, and delivered once the client's host has
-//     acknowledged it. It cancels the ticket if the reply is an error, or if the connection ends first.
+//  3. The node marks the ticket sent if the kernel transmits the reply at once (Sender), and delivered once the client's host
+//     has acknowledged it. It cancels the ticket if the reply is an error, or if the connection ends first.
 //
 //  4. The shard's leader asks the node about the tickets that it finds in the state (Resolver), and deletes or returns their elements:
 //
@@ -13,6 +13,7 @@
 //     delivered                         deleted                           deleted
 //     cancelled before it was sent      returned                          returned
 //     cancelled after it was sent       deleted                           returned
+//     cancelled while in doubt          deleted, and reported             returned
 //     unknown, or its node is silent    deleted, and reported             returned
 //
 // Forgetting a ticket can therefore cause a loss in the first column, and a duplicate in the second, but never the opposite. The
@@ -40,7 +41,6 @@ import (
 	"github.com/larder-db/larder/cluster/metadata"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/lock"
-	"github.com/larder-db/larder/internal/sys/nonblock"
 )
 
 const (
@@ -78,6 +78,7 @@ type Outbox struct {
 		watched          ticketSet // pending tickets whose outcome goes to the journal
 		journal          journal
 		sending          ticketSet // pending tickets that are marked sent
+		doubted          ticketSet // pending tickets that are marked in doubt
 		delivered        generations
 		awaited          generations // delivered tickets that are neither forgotten nor superseded
 		withheld         generations // cancelled before they were sent
@@ -132,38 +133,7 @@ func (o *Outbox) Issue() keyspace.Ticket {
 	return keyspace.Ticket{Node: o.node, Number: o.mu.lastNumber}
 }
 
-// NewSender returns a number for an event loop, which identifies its receipt.
-func (o *Outbox) NewSender() int { return int(o.senders.Add(1) - 1) }
-
-// BeginSend resets and returns the receipt of a sender, or nil if the trail has none. No ticket may depend on it any more.
-func (o *Outbox) BeginSend(sender int) *nonblock.Receipt {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.mu.trail.resetReceipt(sender)
-}
-
-// MarkSending tells the next process that a pending ticket was sent if the sender's receipt has the given bytes. MarkSent must follow
-// the send.
-func (o *Outbox) MarkSending(t keyspace.Ticket, sender int, bytes uint64) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.mu.trail.setCondition(t.Number, sender, bytes)
-}
-
-// MarkSent records whether the kernel may have the whole reply of a pending ticket. This mark or MarkSending must precede the send.
-func (o *Outbox) MarkSent(t keyspace.Ticket, isSent bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if isSent {
-		o.mu.sending.add(t.Number)
-		o.mu.trail.update(t.Number, stateSent)
-	} else {
-		o.mu.sending.remove(t.Number)
-		o.mu.trail.update(t.Number, stateUnsent)
-	}
-}
-
-// Cancel records that the replies of some tickets will not be acknowledged. Those without the mark of MarkSent must never be sent.
+// Cancel records that the replies of some tickets will not be acknowledged. Those that count as unsent must never be sent.
 // No query sees only a part of them cancelled.
 func (o *Outbox) Cancel(tickets ...keyspace.Ticket) {
 	now := time.Now()
@@ -171,9 +141,10 @@ func (o *Outbox) Cancel(tickets ...keyspace.Ticket) {
 	defer o.mu.Unlock()
 	o.rotateLocked(now)
 	for _, t := range tickets {
-		if o.mu.sending.has(t.Number) {
+		switch {
+		case o.mu.sending.has(t.Number):
 			o.mu.sent.add(t.Number)
-		} else {
+		case !o.mu.doubted.has(t.Number):
 			o.mu.withheld.add(t.Number)
 		}
 		o.settleLocked(t.Number, true)
@@ -197,6 +168,7 @@ func (o *Outbox) rotateLocked(now time.Time) {
 func (o *Outbox) settleLocked(number uint64, cancelled bool) {
 	o.mu.pending.remove(number)
 	o.mu.sending.remove(number)
+	o.mu.doubted.remove(number)
 	if o.mu.watched.remove(number) {
 		o.mu.journal.add(number, cancelled)
 	}
@@ -218,7 +190,7 @@ func (o *Outbox) NoteReset(pops int, now time.Time) (warn bool) {
 func (o *Outbox) Bytes() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	sets := o.mu.pending.bytes() + o.mu.watched.bytes() + o.mu.sending.bytes()
+	sets := o.mu.pending.bytes() + o.mu.watched.bytes() + o.mu.sending.bytes() + o.mu.doubted.bytes()
 	sets += o.mu.delivered.bytes() + o.mu.awaited.bytes() + o.mu.withheld.bytes() + o.mu.sent.bytes()
 	return sets + int64(o.mu.pending.count)*openTicketBytes + int64(cap(o.mu.journal.numbers))*8
 }

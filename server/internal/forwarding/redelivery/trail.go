@@ -7,20 +7,17 @@ import (
 	"os"
 	"runtime/debug"
 	"sync/atomic"
-	"unsafe"
 
 	"github.com/larder-db/larder/internal/sys/nonblock"
-	"github.com/zeebo/xxh3"
-	"golang.org/x/sys/unix"
 )
 
-// A Trail has the states of a node's latest tickets, in a mapped file that is never synced. A change is a store to memory, and
-// outlives the process in the page cache. After a reboot the file may be outdated, and is cleared.
+// A Trail has the states of a node's latest tickets, in a mapped file that is never synced (TrailFile). A change is a store to memory,
+// and outlives the process in the page cache. After a reboot the file may be outdated, and is cleared.
 //
 // The file consists of 8-byte words in the machine's byte order. The first is a hash of trailFormat and the page cache's ID, and the
 // second is the number of the latest ticket. Ticket n has word 2 + n % trailSlots, with the value n<<stateBits | state, until a
 // later ticket takes it. A condition for each of those words follows, and then a nonblock.Receipt for each event loop. A condition is 0,
-// except while the ticket's reply is being sent. It is then sender<<32 | bytes, and the reply was sent if that receipt has those bytes.
+// except while the ticket's reply is being sent. It is then sender<<32 | bytes, and the state is unknown if that receipt has those bytes.
 //
 // A ticket may lack a word. But one that has the state stateUnsent, and no condition that is met, has certainly not been sent.
 
@@ -42,7 +39,7 @@ const (
 type ticketState uint64
 
 const (
-	stateFree ticketState = iota
+	stateUnknown ticketState = iota // or the word is free
 	stateUnsent
 	stateSent
 	stateDelivered
@@ -50,43 +47,15 @@ const (
 
 // Trail belongs to an Outbox, whose lock guards it. A nil trail records nothing.
 type Trail struct {
-	words  []atomic.Uint64 // nil after a fault
-	mapped []byte          // the memory of words, if that is a file's
-	path   string
-	failed func(error)
+	words     []atomic.Uint64 // nil after a fault
+	mapped    []byte          // the memory of words, if that is a file's
+	path      string
+	savedPath string // where close moves the file, or ""
+	failed    func(error)
 }
 
 // NewTrail returns a trail in TrailWords words that are zero, or were those of an earlier trail.
 func NewTrail(words []atomic.Uint64) *Trail { return &Trail{words: words} }
-
-// OpenTrail opens or creates the file of a trail. It keeps the contents only if they were written through the page cache that
-// cacheID identifies, and that is not "". failed is called if the file becomes inaccessible, which ends the recording.
-func OpenTrail(path, cacheID string, failed func(error)) (_ *Trail, err error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }() // the mapping stays
-	contents := make([]byte, trailBytes)
-	header := xxh3.HashString(trailFormat + cacheID)
-	if _, err := f.ReadAt(contents, 0); err != nil || cacheID == "" || wordsOf(contents)[0].Load() != header {
-		clear(contents)
-		if _, err := f.WriteAt(contents, 0); err != nil { // this allocates the blocks, for which a store cannot report an error
-			return nil, err
-		}
-	}
-	mapped, err := unix.Mmap(int(f.Fd()), 0, trailBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-	if err != nil {
-		return nil, fmt.Errorf("mapping %s: %w", path, err)
-	}
-	t := &Trail{words: wordsOf(mapped), mapped: mapped, path: path, failed: failed}
-	t.access(func() { t.words[0].Store(header) })
-	return t, nil
-}
-
-func wordsOf(b []byte) []atomic.Uint64 {
-	return unsafe.Slice((*atomic.Uint64)(unsafe.Pointer(unsafe.SliceData(b))), TrailWords)
-}
 
 // access runs a function that uses the words, unless there are none. An I/O error or a full disk causes a fault. The file is
 // then removed, because it would call tickets unsent that are sent later.
@@ -122,11 +91,11 @@ func (t *Trail) each(visit func(number uint64, state ticketState)) {
 			number, state := w>>stateBits, ticketState(w%(1<<stateBits))
 			if c := t.condition(slot).Load(); c != 0 {
 				if state == stateUnsent && t.receipt(c>>32).Bytes() >= c&math.MaxUint32 {
-					state = stateSent
+					state = stateUnknown
 				}
 				t.set(slot, number, state)
 			}
-			if state != stateFree {
+			if state != stateUnknown {
 				visit(number, state)
 			}
 		}
@@ -145,7 +114,7 @@ func (t *Trail) set(slot, number uint64, state ticketState) {
 func (t *Trail) resetReceipt(sender int) (r *nonblock.Receipt) {
 	if sender < maxSenders {
 		t.access(func() {
-			t.receipt(uint64(sender)).Set(0)
+			t.receipt(uint64(sender)).Reset()
 			r = t.receipt(uint64(sender))
 		})
 	}
@@ -189,11 +158,4 @@ func (t *Trail) update(number uint64, state ticketState) {
 			t.set(number, number, state)
 		}
 	})
-}
-
-func (t *Trail) close() error {
-	if t == nil || t.mapped == nil {
-		return nil
-	}
-	return unix.Munmap(t.mapped)
 }

@@ -15,7 +15,7 @@ import (
 // openOutbox returns the outbox of a process, whose trail is in a file.
 func openOutbox(t *testing.T, path, cacheID string, random uint64, failed func(error)) *Outbox {
 	t.Helper()
-	trail, err := OpenTrail(path, cacheID, failed)
+	trail, err := TrailFile{Path: path, CacheID: cacheID, Failed: failed}.OpenOnDisk()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,6 +28,26 @@ func openOutbox(t *testing.T, path, cacheID string, random uint64, failed func(e
 func isWithheld(o *Outbox, ticket keyspace.Ticket) bool {
 	report, _ := o.Answer(control.DeliveryQuery{Node: ticket.Node, Tickets: []uint64{ticket.Number}})
 	return slices.Contains(report.Withheld, ticket.Number)
+}
+
+func isUnknown(o *Outbox, ticket keyspace.Ticket) bool {
+	report, _ := o.Answer(control.DeliveryQuery{Node: ticket.Node, Tickets: []uint64{ticket.Number}})
+	return len(report.Pending)+len(report.Delivered)+len(report.Withheld)+len(report.Sent) == 0
+}
+
+func TestDoubtOutlastsTheConnectionAndTheProcess(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "trail")
+	o := openOutbox(t, path, "boot", 0, nil)
+	doubted, unsent, sender := o.Issue(), o.Issue(), o.NewSender()
+	sender.MarkInDoubt(doubted.Number)
+	sender.MarkInDoubt(unsent.Number)
+	sender.MarkUnsent(unsent.Number)
+	o.Cancel(doubted, unsent)
+	for name, o := range map[string]*Outbox{"the same": o, "the next": openOutbox(t, path, "boot", 1<<40, nil)} {
+		if a, b := isUnknown(o, doubted), isWithheld(o, unsent); !a || !b {
+			t.Errorf("in %s process, the first ticket is unknown: %t, and the second withheld: %t; want both", name, a, b)
+		}
+	}
 }
 
 func TestTrailIsTrustedOnlyInTheSamePageCache(t *testing.T) {
@@ -77,7 +97,7 @@ func TestInaccessibleTrailIsRemoved(t *testing.T) {
 	if err := os.Truncate(path, 0); err != nil {
 		t.Fatal(err)
 	}
-	o.MarkSent(ticket, true)
+	o.NewSender().MarkSent(ticket.Number)
 	o.Deliver(ticket)
 	if _, err := os.Stat(path); len(failures) != 1 || !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got the failures %v, and %v for the file; want one, and no file", failures, err)

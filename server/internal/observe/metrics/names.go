@@ -150,7 +150,7 @@ var larderNames = map[string]metric{
 	"larder_halted_replicas":      gauge("halted_replicas").withHelp("Damaged replicas that apply no writes until they are repaired."),
 	"larder_damage_found":         counter("damage_found_total").withHelp("How often a replica on this node has been found damaged."),
 	"larder_repair_bytes":         counter("repair_bytes_total").withHelp("Bytes exchanged with other nodes to repair the stores on this node."),
-	"larder_doubtful_pops":        counter("doubtful_pops_total").withHelp("Pops that stay in effect although their reply may have been lost with a node."),
+	"larder_doubtful_pops":        counter("doubtful_pops_total").withHelp("Pops that stay in effect although their reply may have been lost with a node or a connection."),
 	"larder_redelivered_elements": counter("redelivered_elements_total").withHelp("Popped elements that this node has returned to their keys, because they may not have reached a client."),
 	"larder_reset_pops":           counter("reset_pops_total").withHelp("Pops whose elements have returned because the client reset its connection after the reply was sent."),
 	"larder_unconfirmed_pops":     gauge("unconfirmed_pops").withHelp("Pops whose elements are kept until their delivery is confirmed."),

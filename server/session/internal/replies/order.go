@@ -147,10 +147,21 @@ func (o *Order) HoldWork(run func(), bytes int) {
 
 // HoldBehind queues a reply directly behind that of an unfinished call. It takes ownership of the buffer.
 func (o *Order) HoldBehind(seq uint64, reply resp.Reply) {
+	o.insertBehind(seq, heldReply{reply: reply})
+}
+
+// HoldWorkBehind is like HoldBehind for a function.
+func (o *Order) HoldWorkBehind(seq uint64, run func(), bytes int) {
+	o.insertBehind(seq, heldReply{work: &heldWork{run: run, bytes: bytes}})
+}
+
+func (o *Order) insertBehind(seq uint64, h heldReply) {
 	invariants.Check(o.finished <= seq && seq < o.issued, "replies: a reply is held behind a call that has finished")
-	at, _ := slices.BinarySearchFunc(o.held, seq+1, func(h heldReply, after uint64) int { return cmp.Compare(h.after, after) })
-	o.held = slices.Insert(o.held, at, heldReply{after: seq + 1, reply: reply})
-	o.bytes += reply.Len()
+	invariants.Check(!o.early.has(seq), "replies: a reply is held behind a call that has been answered")
+	h.after = seq + 1
+	at, _ := slices.BinarySearchFunc(o.held, h.after, func(h heldReply, after uint64) int { return cmp.Compare(h.after, after) })
+	o.held = slices.Insert(o.held, at, h)
+	o.bytes += h.size()
 }
 
 // HeldLast yields the buffers that are held behind the latest call.

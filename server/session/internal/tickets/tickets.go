@@ -5,8 +5,7 @@
 // # Invariants
 //
 //   - Each ticket is settled exactly once: it is delivered or cancelled.
-//   - A ticket is marked sent before the kernel can get the last byte of its reply, unless a receipt records whether it has.
-//   - A ticket is delivered only after the client's kernel has acknowledged that byte.
+//   - A ticket is delivered only after the client's kernel has acknowledged the last byte of its reply.
 //   - A closed queue has no open tickets.
 //
 // A worker may drop a job if its next command fails, as Celery and Huey do. With REDELIVER yes, the ticket of its latest job therefore
@@ -17,13 +16,11 @@ package tickets
 
 import (
 	"errors"
-	"slices"
 	"syscall"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/invariants"
-	"github.com/larder-db/larder/internal/sys/nonblock"
 	"github.com/larder-db/larder/server/session/internal/replies"
 )
 
@@ -35,35 +32,17 @@ type Registry interface {
 	Issue() keyspace.Ticket
 	Deliver(keyspace.Ticket)
 	Cancel(...keyspace.Ticket)
-	// MarkSent records whether the kernel may have the whole reply.
-	MarkSent(t keyspace.Ticket, isSent bool)
-	// NewSender returns the number of an event loop.
-	NewSender() int
-	// BeginSend returns the empty receipt of a loop, or nil if it has none.
-	BeginSend(sender int) *nonblock.Receipt
-	// MarkSending makes a ticket count as sent once that receipt has the given bytes, until the next MarkSent.
-	MarkSending(t keyspace.Ticket, sender int, bytes uint64)
 	// Supersede reports that the leader confirms a delivered ticket no later than a newer one.
 	Supersede(keyspace.Ticket)
 }
 
 // Conn is a client's connection. Its methods return offsets in the output.
 type Conn interface {
-	// OutputEnd returns the end of the output so far.
-	OutputEnd() uint64
-	// ExpectAck is OutputEnd, and must precede Acknowledged.
+	// ExpectAck returns the end of the output so far, and must precede Acknowledged.
 	ExpectAck() uint64
 	// Acknowledged returns the end of the output that the client's kernel has acknowledged.
 	Acknowledged() uint64
 	Traffic() (received, sent uint64)
-}
-
-// Replies is the progress of a client's replies.
-type Replies interface {
-	// Finished returns the number of calls whose replies are in the output.
-	Finished() uint64
-	// HasEnded reports whether further replies are dropped.
-	HasEnded() bool
 }
 
 // Source is the hash slot of a pop's keys.
@@ -83,10 +62,7 @@ type Ticket struct {
 	Redelivers bool
 	state      state
 	isReceived bool   // it has been added to Queue.received
-	minEnd     uint64 // an offset in the output at or before the end of the reply
-	// In awaitsTurn, the reply is in the output once Replies.Finished has reached until. In awaitsAck, until is an offset in
-	// the output at or after the end of the reply.
-	until uint64
+	end        uint64 // the offset in the output at which the reply ends; set in awaitsAck
 }
 
 type state uint8
@@ -110,16 +86,13 @@ func (t *Ticket) Value() keyspace.Ticket {
 type Queue struct {
 	poller   *Poller
 	conn     Conn
-	replies  Replies
 	open     []*Ticket // oldest first; at most MaxOpen
-	unsent   []*Ticket // those in the state awaitsAck whose replies were not fully sent by the last AfterSend
 	received Received
 	inputAt  uint64          // the bytes of input when Received last checked for acknowledgements
 	last     Ticket          // the latest delivered one; zero if there is none
 	job      *Ticket         // the latest one if that is a worker's, and otherwise nil
 	graceEnd uint64          // the value of Poller.graceSteps from which job may be delivered
 	polled   [schedules]bool // the queue is in that list of Poller.queues
-	anyHeld  bool            // set if a ticket is in the state awaitsTurn
 }
 
 // Issue returns the ticket for a pop, or nil if too many are open.
@@ -146,91 +119,43 @@ func (q *Queue) IssueNext() *Ticket {
 	return t
 }
 
-// Answered records that a pop has passed on its reply, which is in the output once the given number of calls have finished, and
-// then ends at or after the offset minEnd. It ignores the tickets of other nodes, and those of a closed queue.
-func (q *Queue) Answered(t *Ticket, calls, minEnd uint64, hasElements bool) {
-	if q == nil || t.state == cancelled {
-		return
+// Answered records that a pop has its reply, and reports whether Written must follow when that has had its turn. It ignores the
+// tickets of a closed queue.
+func (q *Queue) Answered(t *Ticket, hasElements bool) (isOpen bool) {
+	if t.state == cancelled {
+		return false
 	}
 	invariants.Check(t.state == awaitsReply, "a pop is answered twice")
-	if hasElements {
-		t.state, t.until, t.minEnd = awaitsTurn, calls, minEnd
-		q.graceEnd = q.poller.graceSteps + uint64(graceTime/graceStep) + 1
-		q.locate(t)
-	} else {
+	if !hasElements {
 		q.cancel(t)
+		return false
 	}
-	if t.state == cancelled && len(q.open) == 1 { // as for each timeout of an idle worker
-		q.drop(1)
-	} else {
+	t.state = awaitsTurn
+	q.graceEnd = q.poller.graceSteps + uint64(graceTime/graceStep) + 1
+	return true
+}
+
+// Written records that the output ends with the reply of a ticket, or else that the reply was dropped. It reports whether the
+// ticket is still open.
+func (q *Queue) Written(t *Ticket, wasDropped bool) (isOpen bool) {
+	switch {
+	case t.state == cancelled:
+	case wasDropped:
+		q.cancel(t)
+	default:
+		t.state, t.end = awaitsAck, q.conn.ExpectAck()
 		q.poller.add(q)
 	}
+	return t.state == awaitsAck
 }
 
 func (q *Queue) cancel(t *Ticket) {
 	t.state = cancelled
 	q.poller.registry.Cancel(t.Ticket)
-}
-
-// locate records where the reply of a ticket ends, if that has been written to the output.
-func (q *Queue) locate(t *Ticket) {
-	switch {
-	case t.state != awaitsTurn:
-	case q.replies.HasEnded(): // the reply may have been dropped, or else is about to be sent
-		q.poller.registry.MarkSent(t.Ticket, q.replies.Finished() >= t.until && q.conn.OutputEnd() >= t.minEnd)
-		q.cancel(t)
-	case q.replies.Finished() >= t.until:
-		t.state, t.until = awaitsAck, q.conn.ExpectAck()
-		q.unsent = append(q.unsent, t)
-	default:
-		q.anyHeld = true
-	}
-}
-
-// LocateHeld finds the replies that have waited for earlier calls. It must be called after calls have finished.
-func (q *Queue) LocateHeld() {
-	if q != nil && q.anyHeld {
-		q.locateAll()
-	}
-}
-
-func (q *Queue) locateAll() {
-	q.anyHeld = false
-	for _, t := range q.open {
-		q.locate(t)
-	}
-}
-
-// AwaitsSend implements transport.SendWatcher.
-func (q *Queue) AwaitsSend() bool {
-	q.LocateHeld()
-	return len(q.unsent) > 0
-}
-
-// BeforeSend implements transport.SendWatcher.
-func (q *Queue) BeforeSend(offset uint64, canCount bool) (receipt *nonblock.Receipt) {
-	p := q.poller
-	if canCount {
-		receipt = p.registry.BeginSend(p.sender)
-	}
-	for _, t := range q.unsent {
-		if receipt != nil && t.minEnd > offset {
-			p.registry.MarkSending(t.Ticket, p.sender, t.minEnd-offset)
-		} else {
-			p.registry.MarkSent(t.Ticket, true)
-		}
-	}
-	return receipt
-}
-
-// AfterSend implements transport.SendWatcher.
-func (q *Queue) AfterSend(offset uint64) {
-	for _, t := range q.unsent {
-		q.poller.registry.MarkSent(t.Ticket, t.minEnd <= offset)
-	}
-	q.unsent = slices.DeleteFunc(q.unsent, func(t *Ticket) bool { return t.minEnd <= offset })
-	if len(q.unsent) == 0 && cap(q.unsent) > 1 {
-		q.unsent = nil
+	if len(q.open) == 1 { // as for each timeout of an idle worker
+		q.drop(1)
+	} else {
+		q.poller.add(q)
 	}
 }
 
@@ -280,14 +205,13 @@ func (q *Queue) settle() (more bool) {
 		return true
 	}
 	q.settleUpTo(q.conn.Acknowledged())
-	return len(q.open) > 0 && q.open[0].state != awaitsReply
+	return len(q.open) > 0 && q.open[0].state == awaitsAck
 }
 
 func (q *Queue) settleUpTo(acknowledged uint64) {
 	settled := 0
 	for _, t := range q.open {
-		invariants.Check(t.state != awaitsTurn || q.anyHeld, "a held reply is forgotten")
-		isAcknowledged := t.state == awaitsAck && t.until <= acknowledged
+		isAcknowledged := t.state == awaitsAck && t.end <= acknowledged
 		if isAcknowledged && t.Redelivers && !t.isReceived {
 			t.isReceived = true
 			q.received.Add(t.Ticket)
@@ -329,7 +253,7 @@ func (q *Queue) Close(cause error) (doubtful int) {
 	wasReset := errors.Is(cause, syscall.ECONNRESET) || errors.Is(cause, syscall.EPIPE)
 	unsettled := make([]keyspace.Ticket, 0, len(q.open))
 	for _, t := range q.open {
-		if wasReset && t.Redelivers && t.state == awaitsAck && t.until <= written {
+		if wasReset && t.Redelivers && t.state == awaitsAck && t.end <= written {
 			doubtful++
 		}
 		if t.state != cancelled {
@@ -337,7 +261,7 @@ func (q *Queue) Close(cause error) (doubtful int) {
 		}
 		t.state = cancelled
 	}
-	q.open, q.unsent = nil, nil
+	q.open = nil
 	q.poller.registry.Cancel(unsettled...)
 	return doubtful
 }
@@ -365,7 +289,6 @@ var intervals = [schedules]time.Duration{forAcks: pollInterval, forGrace: graceS
 // Poller polls the connections of one event loop until their replies are acknowledged. The kernel sends no event for that.
 type Poller struct {
 	registry   Registry
-	sender     int // see Registry.NewSender
 	post       func(func()) bool
 	queues     [schedules][]*Queue // if a list is not empty, a poll of it is scheduled
 	graceSteps uint64              // counts the polls for forGrace
@@ -373,12 +296,12 @@ type Poller struct {
 
 // NewPoller returns a poller for the event loop on which post runs its argument.
 func NewPoller(r Registry, post func(func()) bool) *Poller {
-	return &Poller{registry: r, sender: r.NewSender(), post: post}
+	return &Poller{registry: r, post: post}
 }
 
 // NewQueue returns an empty queue for a connection of the poller's loop.
-func (p *Poller) NewQueue(conn Conn, replies Replies) *Queue {
-	return &Queue{poller: p, conn: conn, replies: replies}
+func (p *Poller) NewQueue(conn Conn) *Queue {
+	return &Queue{poller: p, conn: conn}
 }
 
 // add schedules a poll of a queue, unless it has one at the rate that it needs.

@@ -8,43 +8,36 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/sys/nonblock"
 	"github.com/larder-db/larder/internal/test/heapsize"
 	"github.com/larder-db/larder/server/internal/forwarding/redelivery"
 )
 
-// fixture is the registry, the connection and the replies of one queue.
+// fixture is the registry and the connection of one queue.
 type fixture struct {
 	*Queue
 	t                          *testing.T
 	posted                     chan func()
 	fates                      []byte // by ticket: o is open, d delivered, s also superseded, c cancelled, w also unsent
 	output, sent, acknowledged uint64
-	finished                   uint64
-	ended                      bool
-	isSent                     map[uint64]bool   // by ticket
-	conditions                 map[uint64]uint64 // by ticket
+	watched                    map[uint64]uint64 // the ends of replies, by ticket
 	received                   uint64
 	byDefault                  bool // the database lacks REDELIVER yes
 }
 
 func run(t *testing.T, test func(t *testing.T, f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fixture{t: t, posted: make(chan func(), schedules), isSent: map[uint64]bool{}, conditions: map[uint64]uint64{}}
+		f := &fixture{t: t, posted: make(chan func(), schedules), watched: map[uint64]uint64{}}
 		f.Queue = NewPoller(registry{f}, func(poll func()) bool {
 			f.posted <- poll
 			return true
-		}).NewQueue(f, f)
+		}).NewQueue(f)
 		test(t, f)
 	})
 }
 
-func (f *fixture) OutputEnd() uint64         { return f.output }
 func (f *fixture) ExpectAck() uint64         { return f.output }
 func (f *fixture) Acknowledged() uint64      { return f.acknowledged }
 func (f *fixture) Traffic() (uint64, uint64) { return f.received, f.sent }
-func (f *fixture) Finished() uint64          { return f.finished }
-func (f *fixture) HasEnded() bool            { return f.ended }
 
 type registry struct{ *fixture }
 
@@ -55,19 +48,11 @@ func (r registry) Issue() keyspace.Ticket {
 
 func (r registry) Deliver(t keyspace.Ticket) { r.record(t, 'd') }
 
-func (r registry) MarkSent(t keyspace.Ticket, isSent bool) { r.isSent[t.Number] = isSent }
-
-func (r registry) NewSender() int { return 0 }
-
-func (r registry) BeginSend(int) *nonblock.Receipt { return new(nonblock.Receipt) }
-
-func (r registry) MarkSending(t keyspace.Ticket, _ int, bytes uint64) { r.conditions[t.Number] = bytes }
-
 func (r registry) Supersede(t keyspace.Ticket) { r.fates[t.Number] = 's' }
 
 func (r registry) Cancel(tickets ...keyspace.Ticket) {
 	for _, t := range tickets {
-		if r.isSent[t.Number] {
+		if end, ok := r.watched[t.Number]; ok && end <= r.sent {
 			r.record(t, 'c')
 		} else {
 			r.record(t, 'w')
@@ -82,29 +67,18 @@ func (r registry) record(t keyspace.Ticket, fate byte) {
 	r.fates[t.Number] = fate
 }
 
-// answer reports the outcome of a pop whose reply ends no earlier than the output so far.
-func (f *fixture) answer(t *Ticket, calls uint64, hasElements bool) {
+// answer reports the outcome of a pop whose reply ends the output.
+func (f *fixture) answer(t *Ticket, hasElements bool) {
 	t.Redelivers = !f.byDefault
-	f.Answered(t, calls, f.output, hasElements)
-}
-
-// send passes the output up to an offset to the kernel.
-func (f *fixture) send(offset uint64) {
-	f.beforeSend(true)
-	f.sent = offset
-	f.AfterSend(offset)
-}
-
-func (f *fixture) beforeSend(canCount bool) {
-	if f.AwaitsSend() {
-		f.BeforeSend(f.sent, canCount)
+	if f.Answered(t, hasElements) && f.Written(t, false) {
+		f.watched[t.Number] = f.output
 	}
 }
 
 // pop answers a pop with an element of ten bytes.
 func (f *fixture) pop() {
 	f.output += 10
-	f.answer(f.Issue(), f.finished, true)
+	f.answer(f.Issue(), true)
 }
 
 // expect lets the loop poll, and checks the fates of all tickets.
@@ -123,7 +97,7 @@ func (f *fixture) expect(want string) {
 func TestAcknowledgementDelivers(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		f.pop()
-		f.answer(f.Issue(), 0, false)
+		f.answer(f.Issue(), false)
 		f.pop()
 		f.acknowledged = 9
 		f.expect("owo")
@@ -139,7 +113,7 @@ func TestAcknowledgementDelivers(t *testing.T) {
 
 func TestEmptyPopNeedsNoPoll(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		f.answer(f.Issue(), 0, false)
+		f.answer(f.Issue(), false)
 		if f.polled[forAcks] || len(f.open) > 0 {
 			t.Errorf("polled = %v with %d open tickets, want neither", f.polled, len(f.open))
 		}
@@ -148,17 +122,17 @@ func TestEmptyPopNeedsNoPoll(t *testing.T) {
 
 func TestHeldReplyIsNotAcknowledged(t *testing.T) {
 	run(t, func(_ *testing.T, f *fixture) {
-		f.answer(f.Issue(), 1, true)
-		f.answer(f.Issue(), 2, true)
+		first, second := f.Issue(), f.Issue()
+		f.Answered(first, true)
+		f.Answered(second, true)
 		f.expect("oo")
-		f.finished, f.output = 1, 10
-		f.LocateHeld()
+		f.output = 10
+		f.Written(first, false)
 		f.expect("oo")
 		f.acknowledged = 10
 		f.expect("do")
-		f.finished, f.ended = 2, true
-		f.LocateHeld()
-		f.expect("dc")
+		f.Written(second, true)
+		f.expect("dw")
 	})
 }
 
@@ -168,14 +142,14 @@ func TestCloseCancelsUnacknowledgedTickets(t *testing.T) {
 			for range 3 {
 				f.pop()
 			}
-			f.answer(f.Issue(), 0, false)
+			f.answer(f.Issue(), false)
 			late := f.Issue()
-			f.send(25)
+			f.sent = 25
 			f.acknowledged = 10
 			if got := f.Close(cause); got != want {
 				t.Errorf("%v: %d pops are doubtful, want %d", cause, got, want)
 			}
-			f.answer(late, 0, true)
+			f.answer(late, true)
 			f.acknowledged = 100
 			f.expect("dcwww")
 		})
@@ -185,7 +159,7 @@ func TestCloseCancelsUnacknowledgedTickets(t *testing.T) {
 func TestOpenTicketsAreLimitedAndCounted(t *testing.T) {
 	outbox := redelivery.NewOutbox("node", 1)
 	f := new(fixture)
-	q := NewPoller(outbox, nil).NewQueue(f, f)
+	q := NewPoller(outbox, nil).NewQueue(f)
 	heapsize.Check(t, outbox.Bytes, func() {
 		for q.Issue() != nil {
 		}
@@ -197,7 +171,7 @@ func TestOpenTicketsAreLimitedAndCounted(t *testing.T) {
 
 func TestNextPopNamesOnlyAnAcknowledgedOne(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		f.answer(f.Issue(), 0, false) // a real ticket never has the number 0
+		f.answer(f.Issue(), false) // a real ticket never has the number 0
 		pop := func(slot int16, want uint64) {
 			t.Helper()
 			ticket := f.IssueNext()
@@ -206,7 +180,7 @@ func TestNextPopNamesOnlyAnAcknowledgedOne(t *testing.T) {
 			}
 			ticket.Source.Slot = slot
 			f.output += 10
-			f.answer(ticket, f.finished, true)
+			f.answer(ticket, true)
 		}
 		pop(0, 0)
 		f.acknowledged = 9
@@ -223,21 +197,21 @@ func TestNextPopNamesOnlyAnAcknowledgedOne(t *testing.T) {
 
 func TestLatestJobStaysOpenForAWhile(t *testing.T) {
 	for name, end := range map[string]func(f *fixture){
-		"the next pop": func(f *fixture) { f.answer(f.IssueNext(), 0, false) },
+		"the next pop": func(f *fixture) { f.answer(f.IssueNext(), false) },
 		"a close": func(f *fixture) {
-			f.answer(f.Issue(), 0, false)
+			f.answer(f.Issue(), false)
 			f.Close(io.EOF)
 		},
 		"the time": func(f *fixture) {
 			time.Sleep(graceStep)
 			f.expect("d")
-			f.answer(f.Issue(), 0, false)
+			f.answer(f.Issue(), false)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(_ *testing.T, f *fixture) {
 				f.output, f.acknowledged = 10, 10
-				f.answer(f.IssueNext(), 0, true)
+				f.answer(f.IssueNext(), true)
 				for range graceTime / graceStep {
 					time.Sleep(graceStep)
 					f.expect("o")
@@ -249,47 +223,10 @@ func TestLatestJobStaysOpenForAWhile(t *testing.T) {
 	}
 }
 
-func TestTicketIsMarkedWhileItsReplyMayBeSent(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
-		wantMarks := func(when string, first, second bool) {
-			t.Helper()
-			if f.isSent[0] != first || f.isSent[1] != second {
-				t.Errorf("%s, the marks are %v, want %t and %t", when, f.isSent, first, second)
-			}
-		}
-		f.pop()
-		f.answer(f.Issue(), 1, true)
-		wantMarks("in the buffer", false, false)
-		f.beforeSend(false)
-		wantMarks("during a send", true, false)
-		f.AfterSend(9)
-		wantMarks("after a partial send", false, false)
-		f.finished, f.output = 1, 20
-		f.beforeSend(false)
-		wantMarks("once the held reply is in the output", true, true)
-	})
-}
-
-func TestReceiptReplacesTheMark(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
-		f.pop()
-		f.pop()
-		f.send(4)
-		f.beforeSend(true)
-		if f.isSent[0] || f.isSent[1] || f.conditions[0] != 6 || f.conditions[1] != 16 {
-			t.Errorf("during a send, the marks are %v and the conditions %v; want none, and 6 and 16 bytes", f.isSent, f.conditions)
-		}
-		f.AfterSend(19)
-		if !f.isSent[0] || f.isSent[1] {
-			t.Errorf("after the send, the marks are %v; want only the first", f.isSent)
-		}
-	})
-}
-
 func TestNoGraceByDefault(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		f.byDefault, f.output, f.acknowledged = true, 10, 10
-		f.answer(f.IssueNext(), 0, true)
+		f.answer(f.IssueNext(), true)
 		f.expect("d")
 		if got := f.Received().Read(new(uint64)); len(got) > 0 {
 			t.Errorf("a write would confirm %v", got)
@@ -308,7 +245,7 @@ func TestWriteConfirmsOnlyReceivedPops(t *testing.T) {
 			}
 		}
 		f.output = 10
-		f.answer(f.IssueNext(), 0, true)
+		f.answer(f.IssueNext(), true)
 		write(0)
 		f.acknowledged = 10
 		write(1)

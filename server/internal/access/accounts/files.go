@@ -495,6 +495,9 @@ func (m *Manager) LoadFile(ctx context.Context) error {
 // SaveFile implements ACL SAVE. The new file counts as applied, so that a restart does not undo later changes.
 func (m *Manager) SaveFile(ctx context.Context) error {
 	users := m.Accounts.List()
+	if !m.Accounts.definesDefault() && m.Accounts.Default().AnyPassword() { // declaring it would open it to other machines
+		users = slices.DeleteFunc(slices.Clone(users), func(u *acl.User) bool { return u.Name == acl.DefaultName })
+	}
 	if err := config.ReplaceFile(m.Accounts.aclFile(), acl.WriteFile(users)); err != nil {
 		return err
 	}

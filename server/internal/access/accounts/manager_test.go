@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -87,6 +88,27 @@ func TestUnchangedFileDoesNotUndoLaterChanges(t *testing.T) {
 	}
 	if apply("user bob on >b\n"); m.Accounts.Find("bob") == nil || m.Accounts.Default().Open() {
 		t.Error("a file without the default user was not applied, or has removed that user's password")
+	}
+}
+
+func TestSavingTheFileDoesNotOpenTheDefaultUser(t *testing.T) {
+	m, _ := newManager(t, "--aclfile", filepath.Join(t.TempDir(), "users.acl"))
+	for _, isDeclared := range []bool{false, true} {
+		if isDeclared {
+			if _, err := m.applyACLFile(t.Context(), "user default on nopass ~* &* +@all\n"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := m.SaveFile(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := m.LoadFile(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		id := m.Accounts.Connect(OtherMachine, nil)
+		if isOpen := !id.MustLogIn(); isOpen != isDeclared {
+			t.Errorf("the default user is declared: %t, and open to other machines: %t", isDeclared, isOpen)
+		}
 	}
 }
 

@@ -43,7 +43,7 @@
 //   - A checkpoint records exactly the index, term and configuration that Raft passed to SnapshotStore.Create. The log
 //     is synced up to that index before the checkpoint is committed.
 //
-// Raft's transport is a Loopback or a Network. Its pipelines use the followers' streams instead (link_codec.go).
+// Raft's transport is a Network, unless the node is alone. Its pipelines use the followers' streams instead (link_codec.go).
 // Incoming messages pass the sentry (net_sentry.go) and the inbox (net_inbox.go), and outgoing entries and
 // heartbeats pass a follower (follower.go). Reads wait for a leadership confirmation (leader_proof.go), which is derived
 // from the followers' acknowledgements.

@@ -88,7 +88,7 @@ func (t *instanceTransport) RequestVote(id raft.ServerID, to raft.ServerAddress,
 	}
 	t.group.noteVoteRequest(q)
 	b := t.ballots.join(&t.ballots.mu.votes, q.Term, id)
-	return t.collectVote(b, &a.RPCHeader, &a.Granted, func() error { return t.inner.RequestVote(id, to, t.promises.withRelease(q), a) })
+	return t.collectVote(b, &a.RPCHeader, &a.Granted, func() error { return t.Transport.RequestVote(id, to, t.promises.withRelease(q), a) })
 }
 
 // RequestPreVote is like RequestVote for a pre-vote; Raft uses pre-votes only if the transport has this method.
@@ -118,7 +118,7 @@ func (t *instanceTransport) awaitPreVote(id raft.ServerID, to raft.ServerAddress
 		wait := g.campaignDelay()
 		if wait == 0 {
 			var response raft.RequestPreVoteResponse
-			err := t.inner.RequestPreVote(id, to, q, &response)
+			err := t.Transport.RequestPreVote(id, to, q, &response)
 			if err != nil || response.Term > q.Term || response.Granted && !g.isYielding() {
 				*a = response
 				return err

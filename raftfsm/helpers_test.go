@@ -177,24 +177,22 @@ type fakePinned struct {
 	state  []string
 }
 
-func (p *fakePinned) At() (index, term uint64, configuration []byte, configurationIndex uint64) {
-	return p.header.Index, p.header.Term, p.header.Configuration, p.header.ConfigurationIndex
-}
+func (p *fakePinned) Header() snapshot.Header { return p.header }
 
-func (p *fakePinned) Write(to io.Writer) error {
+func (p *fakePinned) Write(to io.Writer) (snapshot.Totals, error) {
 	w, err := snapshot.NewWriter(to, p.header)
 	for i := 0; err == nil && i < len(p.state); i++ {
 		err = w.Add(nil, []byte(p.state[i]))
 	}
-	if err == nil {
-		_, err = w.Close()
+	if err != nil {
+		return snapshot.Totals{}, err
 	}
-	return err
+	return w.Close()
 }
 
-func (p *fakePinned) WriteCompact(to io.Writer) error { return p.Write(to) }
+func (p *fakePinned) WriteCompact(to io.Writer) (snapshot.Totals, error) { return p.Write(to) }
 
-func (p *fakePinned) WriteWithoutKeys(to io.Writer) error { return p.Write(to) }
+func (p *fakePinned) WriteWithoutKeys(to io.Writer) (snapshot.Totals, error) { return p.Write(to) }
 
 func (p *fakePinned) Close() error { return nil }
 
@@ -204,8 +202,8 @@ type fakeStaged struct {
 	state  []string
 }
 
-func (s *fakeStaged) At() (index, term uint64) { return s.header.Index, s.header.Term }
-func (s *fakeStaged) Discard() error           { return nil }
+func (s *fakeStaged) Header() snapshot.Header { return s.header }
+func (s *fakeStaged) Discard() error          { return nil }
 
 func (s *fakeStaged) Install(context.Context) error {
 	e, d := s.engine, s.engine.disk

@@ -20,7 +20,7 @@ import (
 // every vote and accept every entry. The hooks must be set before start.
 type bareRaft struct {
 	*raft.Raft
-	*Loopback
+	Transport
 	t         *testing.T
 	store     *bareStore
 	snapshots raft.SnapshotStore
@@ -76,7 +76,7 @@ func (f *bareFSM) Apply(*raft.Log) any {
 // testBareRaft runs a test in simulated time.
 func testBareRaft(t *testing.T, test func(t *testing.T, r *bareRaft)) {
 	synctest.Test(t, func(t *testing.T) {
-		test(t, &bareRaft{t: t, Loopback: NewLoopback("a"), store: &bareStore{InmemStore: raft.NewInmemStore()},
+		test(t, &bareRaft{t: t, Transport: NewLoopback("a"), store: &bareStore{InmemStore: raft.NewInmemStore()},
 			snapshots: raft.NewInmemSnapshotStore(), inbox: make(chan raft.RPC), ended: make(chan struct{})})
 	})
 }

@@ -2,12 +2,12 @@ package raftfsm
 
 import (
 	"bytes"
-	"encoding/binary"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/internal/link"
+	"github.com/larder-db/larder/internal/varint"
 	"github.com/larder-db/larder/raftfsm/reads"
 )
 
@@ -48,33 +48,10 @@ func (s stream) sendIfIdle(m reads.Message) {
 	}
 }
 
-func appendNumbers(b []byte, list ...uint64) []byte {
-	for _, n := range list {
-		b = binary.AppendUvarint(b, n)
-	}
-	return b
-}
-
-// cutNumbers fills list from the beginning of b, and returns the rest. ok is false if b has too few numbers.
-func cutNumbers(b []byte, list ...*uint64) (rest []byte, ok bool) {
-	for _, n := range list {
-		size := 0
-		if *n, size = binary.Uvarint(b); size <= 0 {
-			return nil, false
-		}
-		b = b[size:]
-	}
-	return b, true
-}
-
 func appendRequestMessage(b []byte, id uint64, q *raft.AppendEntriesRequest) []byte {
-	b = appendNumbers(b, kindRequest, id, q.Term, q.PrevLogEntry, q.PrevLogTerm, q.LeaderCommitIndex)
+	b = varint.Append(b, kindRequest, id, q.Term, q.PrevLogEntry, q.PrevLogTerm, q.LeaderCommitIndex)
 	for _, l := range q.Entries {
-		var appendedAt int64
-		if !l.AppendedAt.IsZero() {
-			appendedAt = l.AppendedAt.UnixNano()
-		}
-		b = appendNumbers(b, l.Term, uint64(l.Type), uint64(appendedAt), uint64(len(l.Extensions)), uint64(len(l.Data)))
+		b = varint.Append(b, l.Term, uint64(l.Type), encodeTime(l.AppendedAt), uint64(len(l.Extensions)), uint64(len(l.Data)))
 		b = append(append(b, l.Extensions...), l.Data...)
 	}
 	return b
@@ -82,30 +59,42 @@ func appendRequestMessage(b []byte, id uint64, q *raft.AppendEntriesRequest) []b
 
 // parseRequest decodes a request, which has no header, and does not refer to the message. q is nil if that is malformed.
 func parseRequest(message []byte) (id uint64, q *raft.AppendEntriesRequest) {
-	q = new(raft.AppendEntriesRequest)
-	b, ok := cutNumbers(message[1:], &id, &q.Term, &q.PrevLogEntry, &q.PrevLogTerm, &q.LeaderCommitIndex)
-	if !ok {
-		return 0, nil
-	}
-	for b = bytes.Clone(b); len(b) > 0; {
-		l := &raft.Log{Index: lastIndexOf(q) + 1}
-		var kind, appendedAt, extensions, data uint64
-		b, ok = cutNumbers(b, &l.Term, &kind, &appendedAt, &extensions, &data)
-		if !ok || kind > uint64(raft.LogConfiguration) || extensions > uint64(len(b)) || data > uint64(len(b))-extensions {
+	d := varint.Decoder{Rest: bytes.Clone(message[1:])}
+	id = d.Uvarint()
+	q = &raft.AppendEntriesRequest{Term: d.Uvarint(), PrevLogEntry: d.Uvarint(), PrevLogTerm: d.Uvarint(), LeaderCommitIndex: d.Uvarint()}
+	for d.More() {
+		term, kind, appendedAt, extensions, data := d.Uvarint(), d.Uvarint(), d.Uvarint(), d.Uvarint(), d.Uvarint()
+		if kind > uint64(raft.LogConfiguration) {
 			return 0, nil
 		}
-		if l.Type = raft.LogType(kind); appendedAt != 0 {
-			l.AppendedAt = time.Unix(0, int64(appendedAt))
-		}
+		l := &raft.Log{Index: lastIndexOf(q) + 1, Term: term, Type: raft.LogType(kind), AppendedAt: decodeTime(appendedAt)}
 		if extensions > 0 {
-			l.Extensions, b = b[:extensions:extensions], b[extensions:]
+			l.Extensions = d.Take(extensions)
 		}
 		if data > 0 {
-			l.Data, b = b[:data:data], b[data:]
+			l.Data = d.Take(data)
 		}
 		q.Entries = append(q.Entries, l)
 	}
+	if d.Failed {
+		return 0, nil
+	}
 	return id, q
+}
+
+// encodeTime returns an entry's time in Unix nanoseconds, or 0 if it has none.
+func encodeTime(t time.Time) uint64 {
+	if t.IsZero() {
+		return 0
+	}
+	return uint64(t.UnixNano())
+}
+
+func decodeTime(n uint64) time.Time {
+	if n == 0 {
+		return time.Time{}
+	}
+	return time.Unix(0, int64(n))
 }
 
 func appendResponseMessage(b []byte, id uint64, a *raft.AppendEntriesResponse) []byte {
@@ -116,12 +105,13 @@ func appendResponseMessage(b []byte, id uint64, a *raft.AppendEntriesResponse) [
 	if a.NoRetryBackoff {
 		flags |= responseNoRetryBackoff
 	}
-	return appendNumbers(b, kindResponse, id, a.Term, a.LastLog, flags)
+	return varint.Append(b, kindResponse, id, a.Term, a.LastLog, flags)
 }
 
 func parseResponse(message []byte) (id uint64, a raft.AppendEntriesResponse, ok bool) {
-	var flags uint64
-	_, ok = cutNumbers(message[1:], &id, &a.Term, &a.LastLog, &flags)
+	d := varint.Decoder{Rest: message[1:]}
+	id, a.Term, a.LastLog = d.Uvarint(), d.Uvarint(), d.Uvarint()
+	flags := d.Uvarint()
 	a.Success, a.NoRetryBackoff = flags&responseSuccess != 0, flags&responseNoRetryBackoff != 0
-	return id, a, ok
+	return id, a, !d.Failed
 }

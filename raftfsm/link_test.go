@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/internal/link"
+	"github.com/larder-db/larder/internal/varint"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/raftfsm/reads"
 )
@@ -253,7 +254,7 @@ func FuzzRequestMessage(f *testing.F) {
 		f.Add(message[1:])
 		f.Add(message[1 : len(message)-1])
 	}
-	f.Add(appendNumbers(nil, 1, 7, 1, 7, 1, 7, 0, 0, 1<<63, 1<<63))
+	f.Add(varint.Append(nil, 1, 7, 1, 7, 1, 7, 0, 0, 1<<63, 1<<63))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		id, q := parseRequest(slices.Insert(b, 0, kindRequest))
 		if q == nil {

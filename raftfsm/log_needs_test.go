@@ -84,11 +84,14 @@ func TestLeaderContinuesAfterACopyThatItHasNotSent(t *testing.T) {
 		eventually(t, "a checkpoint", func() bool { return leader.group.Checkpoint() == nil })
 		pinned, err := leader.engine.PinCheckpoint()
 		var stream bytes.Buffer
-		if err != nil || pinned.Write(&stream) != nil {
+		if err == nil {
+			_, err = pinned.Write(&stream)
+		}
+		if err != nil {
 			t.Fatalf("the checkpoint is unreadable: %v", err)
 		}
 		o := offer{shard: leader.opts.Group, term: leader.group.Term()}
-		o.index, o.termAtIndex, _, _ = pinned.At()
+		o.index, o.termAtIndex = pinned.Header().Index, pinned.Header().Term
 		sendSnapshot(t, copied, o, stream.Bytes())
 		commit(t, present, "last")
 		network.heal()

@@ -31,7 +31,7 @@ func (r *entryCache) add(logs []*raft.Log) {
 	for _, l := range logs[max(0, len(logs)-cachedEntries):] {
 		at := &r.ring[l.Index%cachedEntries]
 		*at = raft.Log{}
-		if room := maxCachedBytes - payloadBytes(l); room >= 0 {
+		if room := maxCachedBytes - entryBytes(l); room >= 0 {
 			r.shrinkLocked(l.Index, room)
 			*at = *l
 			at.Data, at.Extensions = clone(l.Data), clone(l.Extensions)
@@ -43,13 +43,11 @@ func (r *entryCache) add(logs []*raft.Log) {
 func (r *entryCache) shrinkLocked(index uint64, bytes int) {
 	for age := uint64(1); age < cachedEntries; age++ {
 		at := &r.ring[(index-age)%cachedEntries]
-		if bytes -= payloadBytes(at); bytes < 0 {
+		if bytes -= entryBytes(at); bytes < 0 {
 			*at = raft.Log{}
 		}
 	}
 }
-
-func payloadBytes(l *raft.Log) int { return len(l.Data) + len(l.Extensions) }
 
 // clone returns a copy of b, or nil if b is empty.
 func clone(b []byte) []byte { return append([]byte(nil), b...) }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log"
 	"log/slog"
 	"net"
 	"strings"
@@ -20,54 +18,33 @@ import (
 // debug level. Nothing is formatted for a disabled level. Warnings and errors are rate-limited, because Raft repeats
 // them several times a second while a replica is unreachable.
 type raftLogger struct {
-	logger  *slog.Logger
-	name    string
-	args    []any
-	limiter *peer.Quiet
+	hclog.Logger // discards; Raft calls none of its remaining methods
+	logger       *slog.Logger
+	limiter      *peer.Quiet
 }
-
-var _ hclog.Logger = (*raftLogger)(nil)
 
 func newRaftLogger(to *slog.Logger) *raftLogger {
-	return &raftLogger{logger: to.With("component", "raft"), name: "raft", limiter: &peer.Quiet{}}
-}
-
-// slogLevel converts a level, mapping Info to Debug.
-func slogLevel(l hclog.Level) slog.Level {
-	switch {
-	case l >= hclog.Error && l != hclog.Off:
-		return slog.LevelError
-	case l == hclog.Warn:
-		return slog.LevelWarn
-	case l == hclog.Trace:
-		return slog.LevelDebug - 4
-	default:
-		return slog.LevelDebug
-	}
-}
-
-func (r *raftLogger) enabled(l hclog.Level) bool {
-	return r.logger.Enabled(context.Background(), slogLevel(l))
+	return &raftLogger{hclog.NewNullLogger(), to.With("component", "raft"), &peer.Quiet{}}
 }
 
 // emit logs a message. It demotes routine warnings and harmless errors to debug level, and rate-limits the other
 // warnings and errors per message and replica.
-func (r *raftLogger) emit(l hclog.Level, msg string, args []any) {
-	if !r.enabled(l) {
+func (r *raftLogger) emit(l slog.Level, msg string, args []any) {
+	if !r.logger.Enabled(context.Background(), l) {
 		return
 	}
 	if routineWarnings[msg] {
-		l = hclog.Debug
+		l = slog.LevelDebug
 	}
 	for _, a := range args {
 		if err, ok := a.(error); ok && (isHarmless(err) || needsSnapshot(msg, err)) {
-			l = hclog.Debug
+			l = slog.LevelDebug
 		}
 	}
-	if l >= hclog.Warn && !r.limiter.May(msg+replicaKey(args)) {
+	if l >= slog.LevelWarn && !r.limiter.May(msg+replicaKey(args)) {
 		return
 	}
-	r.logger.Log(context.Background(), slogLevel(l), msg, args...)
+	r.logger.Log(context.Background(), l, msg, args...)
 }
 
 // routineWarnings are Raft's warnings that a follower lacks entries, which is normal whenever one joins or returns.
@@ -104,47 +81,13 @@ func replicaKey(args []any) (key string) {
 	return key
 }
 
-// The methods of hclog.Logger.
+// The methods of hclog.Logger that Raft calls.
 
-func (r *raftLogger) Log(l hclog.Level, msg string, args ...any) { r.emit(l, msg, args) }
-func (r *raftLogger) Trace(msg string, args ...any)              { r.emit(hclog.Trace, msg, args) }
-func (r *raftLogger) Debug(msg string, args ...any)              { r.emit(hclog.Debug, msg, args) }
-func (r *raftLogger) Info(msg string, args ...any)               { r.emit(hclog.Info, msg, args) }
-func (r *raftLogger) Warn(msg string, args ...any)               { r.emit(hclog.Warn, msg, args) }
-func (r *raftLogger) Error(msg string, args ...any)              { r.emit(hclog.Error, msg, args) }
-func (r *raftLogger) IsTrace() bool                              { return r.enabled(hclog.Trace) }
-func (r *raftLogger) IsDebug() bool                              { return r.enabled(hclog.Debug) }
-func (r *raftLogger) IsInfo() bool                               { return r.enabled(hclog.Info) }
-func (r *raftLogger) IsWarn() bool                               { return r.enabled(hclog.Warn) }
-func (r *raftLogger) IsError() bool                              { return r.enabled(hclog.Error) }
-func (r *raftLogger) ImpliedArgs() []any                         { return r.args }
-func (r *raftLogger) Name() string                               { return r.name }
-func (r *raftLogger) SetLevel(hclog.Level)                       {}
+func (r *raftLogger) Debug(msg string, args ...any) { r.emit(slog.LevelDebug, msg, args) }
+func (r *raftLogger) Info(msg string, args ...any)  { r.emit(slog.LevelDebug, msg, args) }
+func (r *raftLogger) Warn(msg string, args ...any)  { r.emit(slog.LevelWarn, msg, args) }
+func (r *raftLogger) Error(msg string, args ...any) { r.emit(slog.LevelError, msg, args) }
 
 func (r *raftLogger) With(args ...any) hclog.Logger {
-	all := append(append([]any(nil), r.args...), args...)
-	return &raftLogger{logger: r.logger.With(args...), name: r.name, args: all, limiter: r.limiter}
-}
-
-func (r *raftLogger) Named(name string) hclog.Logger { return r.ResetNamed(r.name + "." + name) }
-
-func (r *raftLogger) ResetNamed(name string) hclog.Logger {
-	return &raftLogger{logger: r.logger, name: name, args: r.args, limiter: r.limiter}
-}
-
-func (r *raftLogger) GetLevel() hclog.Level {
-	for _, l := range []hclog.Level{hclog.Trace, hclog.Debug, hclog.Warn, hclog.Error} {
-		if r.enabled(l) {
-			return l
-		}
-	}
-	return hclog.Off
-}
-
-func (r *raftLogger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
-	return slog.NewLogLogger(r.logger.Handler(), slog.LevelDebug)
-}
-
-func (r *raftLogger) StandardWriter(o *hclog.StandardLoggerOptions) io.Writer {
-	return r.StandardLogger(o).Writer()
+	return &raftLogger{r.Logger, r.logger.With(args...), r.limiter}
 }

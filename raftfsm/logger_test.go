@@ -20,10 +20,10 @@ import (
 func TestRaftLoggerSuppressesRepeatedAndExpectedErrors(t *testing.T) {
 	var logged bytes.Buffer
 	r := newRaftLogger(slog.New(slog.NewTextHandler(&logged, nil)))
-	named := r.Named("x")
+	derived := r.With("term", 1)
 	for i := range 100 {
 		r.Error("failed to heartbeat to", "peer", "a", "error", fmt.Errorf("try %d: %w", i, os.ErrDeadlineExceeded))
-		named.Error("failed to heartbeat to", "peer", "b", "error", io.EOF)
+		derived.Error("failed to heartbeat to", "peer", "b", "error", io.EOF)
 		r.Error("failed to appendEntries to", "peer", raft.Server{ID: "a"}, "error", io.EOF)
 		r.Error("failed to appendEntries to", "peer", "c", "error", fmt.Errorf("connect: %w", peer.ErrUnknownService))
 		r.Error("failed to decode incoming command", "error", &net.OpError{Op: "read", Err: net.ErrClosed})

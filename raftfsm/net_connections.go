@@ -86,12 +86,14 @@ func NewNetwork(o NetworkOptions) *Network {
 	}
 }
 
+// NewLoopback returns the transport of a group that will only ever have one replica. Every attempt to send fails.
+func NewLoopback(address raft.ServerAddress) Transport {
+	_, unconnected := raft.NewInmemTransport(address)
+	return unconnected
+}
+
 // LocalAddr returns this node's advertised address, which may differ from its listen address.
 func (n *Network) LocalAddr() raft.ServerAddress { return n.address }
-
-// EncodePeer returns the address as bytes. It is called for each message. The result must be unique to a node, because
-// a stored vote identifies its candidate by it.
-func (n *Network) EncodePeer(_ raft.ServerID, a raft.ServerAddress) []byte { return []byte(a) }
 
 // Close fails the RPCs in flight, closes all connections and waits for the transport to release them.
 // NetworkTransport.Close alone would leave pooled and inbound connections open.
@@ -148,11 +150,6 @@ func (n *Network) RequestPreVote(id raft.ServerID, at raft.ServerAddress, q *raf
 
 func (n *Network) TimeoutNow(id raft.ServerID, at raft.ServerAddress, q *raft.TimeoutNowRequest, a *raft.TimeoutNowResponse) error {
 	return n.NetworkTransport.TimeoutNow(id, n.addressOf(id, at), q, a)
-}
-
-func (n *Network) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse,
-	data io.Reader) error {
-	return n.NetworkTransport.InstallSnapshot(id, n.addressOf(id, at), q, a, data)
 }
 
 // skipClosedConns repeats an idempotent request until it has used up the pooled connections that the replica has closed. A follower

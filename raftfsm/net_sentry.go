@@ -41,7 +41,7 @@ import (
 //
 // The sentry outlives Raft restarts, so it must not have a Close method, which Raft would call.
 type sentry struct {
-	inner  Transport
+	Transport
 	host   sentryHost
 	health nodeHealth
 	fence  termFence
@@ -107,7 +107,7 @@ func (s *sentry) start(g *Group) {
 
 // newSentry returns a sentry that is ready for start.
 func newSentry(inner Transport, host sentryHost, health nodeHealth) *sentry {
-	s := &sentry{inner: inner, host: host, health: health, stop: make(chan struct{})}
+	s := &sentry{Transport: inner, host: host, health: health, stop: make(chan struct{})}
 	s.backlog = backlog{opts: &Options{}, running: func() *instance { return nil }, uptime: func() time.Duration { return 0 }}
 	s.inbox = newInbox(&s.backlog)
 	return s
@@ -118,7 +118,7 @@ func (s *sentry) close() error {
 	close(s.stop)
 	s.inbox.close()
 	var err error
-	if c, ok := s.inner.(io.Closer); ok {
+	if c, ok := s.Transport.(io.Closer); ok {
 		err = c.Close()
 	}
 	s.goroutines.Wait()
@@ -130,7 +130,7 @@ func (s *sentry) receiveLoop() {
 	defer s.inbox.poll.Stop()
 	for {
 		select {
-		case rpc := <-s.inner.Consumer():
+		case rpc := <-s.Transport.Consumer():
 			err := s.checkIncoming(rpc.Command)
 			if err == nil {
 				rpc = s.amendResponse(identifyCandidate(rpc))
@@ -211,7 +211,7 @@ func (s *sentry) observeLeader(m *raft.AppendEntriesRequest) {
 	s.host.noteLeader(m.Term)
 	if known := s.lastLeader.Load(); known == nil || known.term < m.Term {
 		header := raft.RPCHeader{ProtocolVersion: m.ProtocolVersion, ID: bytes.Clone(m.ID), Addr: bytes.Clone(m.Addr)}
-		s.lastLeader.Store(&observedLeader{m.Term, raft.ServerID(m.ID), s.inner.DecodePeer(m.Addr), header})
+		s.lastLeader.Store(&observedLeader{m.Term, raft.ServerID(m.ID), s.Transport.DecodePeer(m.Addr), header})
 		s.readClient.leaderMayHaveChanged()
 		s.host.noteNewLeader()
 	}
@@ -317,7 +317,7 @@ func (s *sentry) interceptResponse(rpc raft.RPC, rewrite func(raft.RPCResponse) 
 // SetHeartbeatHandler installs Raft's fast path for heartbeats, restricted to those of the current term. Each Raft
 // instance calls it when it starts.
 func (s *sentry) SetHeartbeatHandler(handle func(raft.RPC)) {
-	s.inner.SetHeartbeatHandler(func(rpc raft.RPC) {
+	s.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		m, ok := rpc.Command.(*raft.AppendEntriesRequest)
 		if ok {
 			s.observeLeader(m)
@@ -380,15 +380,7 @@ func (s *sentry) callRaft(command any) error {
 // Consumer returns the channel from which Raft reads checked messages.
 func (s *sentry) Consumer() <-chan raft.RPC { return s.inbox.rpcs }
 
-// LocalAddr returns this replica's address.
-func (s *sentry) LocalAddr() raft.ServerAddress { return s.inner.LocalAddr() }
-
-// EncodePeer encodes an address with the underlying transport.
-func (s *sentry) EncodePeer(id raft.ServerID, a raft.ServerAddress) []byte {
-	return s.inner.EncodePeer(id, a)
-}
-
 // DecodePeer is the inverse of EncodePeer.
 func (s *sentry) DecodePeer(b []byte) raft.ServerAddress {
-	return raft.ServerAddress(DialAddress(s.inner.DecodePeer(b))) // see identifyCandidate
+	return raft.ServerAddress(DialAddress(s.Transport.DecodePeer(b))) // see identifyCandidate
 }

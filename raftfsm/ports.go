@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/snapshot"
 )
 
 // Engine is the shard's state machine. Calls of Apply and BeginCheckpoint never overlap; the other methods may be
@@ -39,20 +40,19 @@ type Engine interface {
 
 // PinnedCheckpoint is a completed checkpoint that stays readable until Close, even after later checkpoints.
 type PinnedCheckpoint interface {
-	// At returns the checkpoint's position and configuration, as Engine.Durable does.
-	At() (index, term uint64, configuration []byte, configurationIndex uint64)
+	Header() snapshot.Header
 	// Write serializes the checkpoint in the format that Engine.Stage reads.
-	Write(to io.Writer) error
+	Write(to io.Writer) (snapshot.Totals, error)
 	// WriteCompact is like Write, but produces a smaller stream for backups. Engine.Stage reads both.
-	WriteCompact(to io.Writer) error
+	WriteCompact(to io.Writer) (snapshot.Totals, error)
 	// WriteWithoutKeys is like WriteCompact, but omits all keys.
-	WriteWithoutKeys(to io.Writer) error
+	WriteWithoutKeys(to io.Writer) (snapshot.Totals, error)
 	Close() error
 }
 
 // StagedCheckpoint is a checkpoint that was received from another replica and is not installed yet.
 type StagedCheckpoint interface {
-	At() (index, term uint64)
+	Header() snapshot.Header
 	// Install atomically and durably replaces the engine's state with the checkpoint. No Apply or checkpoint may be in
 	// progress. It waits for long reads until ctx ends. If it fails and Engine.Durable is unchanged, so is the state.
 	Install(ctx context.Context) error

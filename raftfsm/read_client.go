@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/internal/link"
 	"github.com/larder-db/larder/internal/lock"
+	"github.com/larder-db/larder/internal/varint"
 	"github.com/larder-db/larder/raftfsm/condition"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/raftfsm/reads"
@@ -204,7 +205,7 @@ func (c *readClient) startFollowing(leader *observedLeader) (stop func()) {
 func (c *readClient) follow(ctx context.Context, leader *observedLeader) error {
 	g, o := c.group, c.group.opts.Link
 	var appender *streamAppender
-	greeting := append(appendNumbers(nil, leader.term), g.opts.ID...)
+	greeting := append(varint.Append(nil, leader.term), g.opts.ID...)
 	s, err := o.Hub.Open(ctx, string(leader.id), string(leader.address), o.Service, greeting, func(s *link.Stream) link.Receiver {
 		appender = newStreamAppender(g.sentry, stream{s}, leader)
 		return func(message []byte) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/larder-db/larder/internal/link"
 	"github.com/larder-db/larder/internal/lock"
+	"github.com/larder-db/larder/internal/varint"
 	"github.com/larder-db/larder/raftfsm/reads"
 )
 
@@ -130,8 +131,9 @@ func (g *Group) ShareUses(report []byte) {
 // register adds a stream, and closes the follower's previous one and those of earlier terms.
 func (s *readServer) register(on stream, greeting []byte) *linkedFollower {
 	f := &linkedFollower{streamRequests: streamRequests{stream: on}, linkID: s.lastID.Add(1)}
-	id, _ := cutNumbers(greeting, &f.term) // no replica has the empty ID
-	f.id = raft.ServerID(id)
+	d := varint.Decoder{Rest: greeting}
+	f.term = d.Uvarint()
+	f.id = raft.ServerID(d.Rest) // empty after a failure; no replica has that ID
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.followers = append(slices.DeleteFunc(s.mu.followers, func(old *linkedFollower) bool {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -76,11 +75,7 @@ func writeEntry(to io.Writer, l *raft.Log) error {
 	if err := (&offerReply{kind: replySend, index: l.Index, term: l.Term}).write(to); err != nil {
 		return err
 	}
-	timestamp := int64(0)
-	if !l.AppendedAt.IsZero() {
-		timestamp = l.AppendedAt.UnixNano()
-	}
-	head := binary.LittleEndian.AppendUint64([]byte{byte(l.Type)}, uint64(timestamp))
+	head := binary.LittleEndian.AppendUint64([]byte{byte(l.Type)}, encodeTime(l.AppendedAt))
 	head = binary.LittleEndian.AppendUint32(head, uint32(len(l.Extensions)))
 	head = append(binary.LittleEndian.AppendUint32(head, uint32(len(l.Data))), l.Extensions...)
 	for _, b := range [][]byte{head, l.Data, binary.LittleEndian.AppendUint32(nil, checksum(head, l.Data))} {
@@ -110,9 +105,7 @@ func receiveEntry(from io.Reader, v offerReply) (*raft.Log, error) {
 		return nil, fmt.Errorf("entry %d was corrupted in transit", v.index)
 	}
 	l := &raft.Log{Index: v.index, Term: v.term, Type: raft.LogType(head[0]), Extensions: body[:extensions], Data: body[extensions:size]}
-	if timestamp := int64(binary.LittleEndian.Uint64(head[1:])); timestamp != 0 {
-		l.AppendedAt = time.Unix(0, timestamp)
-	}
+	l.AppendedAt = decodeTime(binary.LittleEndian.Uint64(head[1:]))
 	return l, nil
 }
 

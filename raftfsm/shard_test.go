@@ -178,7 +178,7 @@ func TestSnapshotInstallIsAtomicAcrossCrashes(t *testing.T) {
 	if v, err := readOfferReply(here); err != nil || v.kind != replySend {
 		t.Fatal(v, err)
 	}
-	if err := pinned.Write(here); err != nil {
+	if _, err := pinned.Write(here); err != nil {
 		t.Fatal(err)
 	}
 	if v, err := readOfferReply(here); err != nil || v.kind != replyHave {

@@ -61,20 +61,21 @@ func (g *Group) Export() (*Export, error) {
 }
 
 // Index returns the index of the last entry that the checkpoint includes.
-func (x *Export) Index() uint64 {
-	index, _, _, _ := x.pinned.At()
-	return index
-}
+func (x *Export) Index() uint64 { return x.pinned.Header().Index }
 
 // Write writes the checkpoint in the compact format of package snapshot, throttled by Options.NewExportPace. It
 // fails when ctx ends or the store is about to be replaced, but does not interrupt a blocked write to w.
 func (x *Export) Write(ctx context.Context, w io.Writer) error {
 	p := &sendPacer{step: x.group.budget.newSendStep(true), hasSpareCPUs: x.group.budget.hasSpareCPUs}
-	return x.pinned.WriteCompact(exportWriter{ctx, x.context, w, p})
+	_, err := x.pinned.WriteCompact(exportWriter{ctx, x.context, w, p})
+	return err
 }
 
 // WriteWithoutKeys is like Write, but omits all keys. The result is small, so it is not throttled.
-func (x *Export) WriteWithoutKeys(w io.Writer) error { return x.pinned.WriteWithoutKeys(w) }
+func (x *Export) WriteWithoutKeys(w io.Writer) error {
+	_, err := x.pinned.WriteWithoutKeys(w)
+	return err
+}
 
 // WhenReplaced arranges for f to be called when a snapshot is about to replace the group's state. Calling stop cancels
 // that, as with context.AfterFunc.

@@ -165,8 +165,8 @@ func (g *Group) receiveSnapshot(ctx context.Context, conn io.ReadWriteCloser, o 
 	if err != nil {
 		return err
 	}
-	if index, term := staged.At(); index != o.index || term != o.termAtIndex {
-		err := fmt.Errorf("the snapshot is at index %d, term %d, but index %d, term %d was offered", index, term, o.index, o.termAtIndex)
+	if h := staged.Header(); h.Index != o.index || h.Term != o.termAtIndex {
+		err := fmt.Errorf("the snapshot is at index %d, term %d, but index %d, term %d was offered", h.Index, h.Term, o.index, o.termAtIndex)
 		return errors.Join(err, staged.Discard())
 	}
 	watch.stop() // the remaining steps do not depend on the sender

@@ -200,7 +200,7 @@ func makeSnapshot(t testing.TB, term, index, termAtIndex uint64) (offered offer,
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
-	if err := p.Write(&b); err != nil {
+	if _, err := p.Write(&b); err != nil {
 		t.Fatal(err)
 	}
 	return offer{shard: 7, term: term, index: index, termAtIndex: termAtIndex}, b.Bytes()

@@ -33,11 +33,11 @@ func (s *snapshotStore) Open(string) (*raft.SnapshotMeta, io.ReadCloser, error) 
 		if x.pinned, err = s.engine.PinCheckpoint(); err != nil {
 			return 0, err
 		}
-		index, term, configuration, configurationIndex := x.pinned.At()
-		if x.meta, err = snapshotMeta(index, term, configuration, configurationIndex); err != nil {
+		h := x.pinned.Header()
+		if x.meta, err = snapshotMeta(h.Index, h.Term, h.Configuration, h.ConfigurationIndex); err != nil {
 			return 0, errors.Join(err, x.pinned.Close())
 		}
-		return index, nil
+		return h.Index, nil
 	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("open the last checkpoint: %w", err)
@@ -132,7 +132,7 @@ func (g *Group) runSendProtocol(ctx context.Context, id raft.ServerID, to raft.S
 		w.isLeader = func() bool { return true } // no other replica has these files
 		err = g.sendFiles(conn, w, files, id, o)
 	} else if err == nil {
-		err = x.pinned.Write(w)
+		_, err = x.pinned.Write(w)
 	}
 	if err != nil {
 		return v, fmt.Errorf("send a snapshot: %w", err)

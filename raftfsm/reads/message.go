@@ -1,9 +1,10 @@
 package reads
 
 import (
-	"encoding/binary"
 	"math"
 	"time"
+
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // Kind is the type of a Message. Receivers ignore unknown kinds.
@@ -58,22 +59,17 @@ const MaxData = 1 << 20
 
 // Append appends the encoded message to b.
 func (m Message) Append(b []byte) []byte {
-	for _, n := range [...]uint64{uint64(m.Kind), m.ID, m.Term, m.Flags, m.Index, m.Commit, m.Floor, uint64(m.Clock), uint64(m.Lease)} {
-		b = binary.AppendUvarint(b, n)
-	}
+	b = varint.Append(b, uint64(m.Kind), m.ID, m.Term, m.Flags, m.Index, m.Commit, m.Floor, uint64(m.Clock), uint64(m.Lease))
 	return append(b, m.Data...)
 }
 
 // ParseMessage decodes a message, which does not refer to b. ok is false if that is malformed.
 func ParseMessage(b []byte) (m Message, ok bool) {
+	d := varint.Decoder{Rest: b}
 	var n [9]uint64
 	for i := range n {
-		size := 0
-		if n[i], size = binary.Uvarint(b); size <= 0 {
-			return m, false
-		}
-		b = b[size:]
+		n[i] = d.Uvarint()
 	}
-	m = Message{Kind(n[0]), n[1], n[2], n[3], n[4], n[5], n[6], int64(n[7]), time.Duration(n[8]), append([]byte(nil), b...)}
-	return m, n[0] <= math.MaxUint8 && len(b) <= MaxData
+	m = Message{Kind(n[0]), n[1], n[2], n[3], n[4], n[5], n[6], int64(n[7]), time.Duration(n[8]), append([]byte(nil), d.Rest...)}
+	return m, !d.Failed && n[0] <= math.MaxUint8 && len(m.Data) <= MaxData
 }

@@ -223,8 +223,8 @@ func TestCloseWithCancelledContextCompletesProposals(t *testing.T) {
 // complete the local batch with the same number. Batch numbers restart in each process and group.
 func TestEntryMatchesBatchOnlyWithSameOrigin(t *testing.T) {
 	e := openFakeEngine(&fakeDisk{})
-	register := newInFlight(1)
-	f := newFSM(&Options{Engine: e, Opening: 5, Group: 7, Fatal: func(err error) { t.Fatal(err) }}, register, newGate(nil), 0)
+	f := newIdleInstance(t, Options{Engine: e, Opening: 5, Group: 7}).fsm
+	register := f.group.inFlight
 	var answers []error
 	p := &Proposal{Batch: &engine.Batch{}, Done: func(_ *Proposal, err error) { answers = append(answers, err) }}
 	number, err := register.add(p, engine.Footprint{}, 0)

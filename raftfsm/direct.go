@@ -66,7 +66,7 @@ type directSession struct {
 // if this Group proposed that entry under the given number. The session lasts at least until that call returns, because its
 // entries may need verdicts, which Raft could not be given while it has reports to process.
 func (g *Group) beginDirect(i *instance, l *raft.Log, number uint64) {
-	if !g.opts.DirectCommits || g.running.Load() != i || !g.ServesAlone() || i.fsm.pacer.isActive() {
+	if !g.opts.DirectCommits || g.running.Load() != i || !g.ServesAlone() || i.pacer.isActive() {
 		return
 	}
 	gate := &g.gate
@@ -242,7 +242,7 @@ func (d *directSession) storeVerdict(v verdict.Verdict) error {
 	if err := store.storeDirect([]*raft.Log{l}); err != nil {
 		return err
 	}
-	err := store.sync() // the entry is in the log even if this fails
+	err := d.group.opts.Sync() // the entry is in the log even if this fails
 	d.lastIndex.Store(l.Index)
 	store.verdicts.add(l)
 	return err

@@ -275,9 +275,6 @@ func (g *Group) quickElectionLeft(loss *leaderLoss) time.Duration {
 // postponeWatch saves the watch a wake-up after a message of the current leader, which outdates all evidence against it.
 func (g *Group) postponeWatch() { g.watch.timer.Reset(lateAfter(g.opts.Timeouts.Heartbeat)) }
 
-// noteNewLeader makes the watch turn to the leader of a new term.
-func (g *Group) noteNewLeader() { wakeUp(g.watch.wake) }
-
 // checkFalseAlarm distrusts the evidence against a lost leader if its message, of the given term, shows that Raft's timer
 // might have kept it.
 func (g *Group) checkFalseAlarm(term uint64, now time.Duration) {

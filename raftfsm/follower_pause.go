@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -102,9 +101,8 @@ func (g *Group) mayAccumulate(f *follower, q *raft.AppendEntriesRequest) bool {
 	case !g.isLogPinned(), sent >= maxCaughtUpLag && g.isCatchUpUrgent(q.PrevLogEntry):
 		return false
 	}
-	return slices.ContainsFunc(g.latestConfiguration().Servers, func(s raft.Server) bool {
-		return s.ID == f.id && s.Suffrage != raft.Voter
-	})
+	c := g.latestConfiguration()
+	return isMember(c, f.id) && !isVoter(c.Servers, f.id)
 }
 
 // pausePipeline is the pause after Raft has passed q to a pipeline.

@@ -164,7 +164,7 @@ func TestLearnerReplicationIsDelayedDuringCatchUp(t *testing.T) {
 	if err := n.group.raft().AddNonvoter("b", "b", 0, 0).Error(); err != nil {
 		t.Fatal(err)
 	}
-	n.group.opts.PinBytes = 1 << 20
+	n.group.opts.retain(maxKeepBytes, 1<<20)
 	want := func(delayed bool, to raft.ServerID, sent int) {
 		t.Helper()
 		if n.group.mayAccumulate(n.group.followers.get(to), &raft.AppendEntriesRequest{PrevLogEntry: 1, Entries: make([]*raft.Log, sent)}) != delayed {
@@ -179,7 +179,7 @@ func TestLearnerReplicationIsDelayedDuringCatchUp(t *testing.T) {
 	want(true, "b", 1)
 	want(true, "b", maxCaughtUpLag-1)
 	want(true, "b", maxCaughtUpLag) // the learner lags
-	n.group.opts.PinBytes = 0
+	n.group.opts.retain(maxKeepBytes, 0)
 	want(false, "b", maxCaughtUpLag) // it lags by more than the retained log
 	want(true, "b", maxCaughtUpLag-1)
 	want(false, "b", 0) // a heartbeat

@@ -26,13 +26,13 @@ func (t *instanceTransport) AppendEntries(id raft.ServerID, to raft.ServerAddres
 	contacts, since := f.progress().contacts, g.Uptime()
 	more := func() bool { return ctx.Err() == nil && g.Uptime()-since < maxPartsDuration }
 	send := func() error {
-		return sendParts(q, a, t.store.load, more, func(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
+		return sendParts(q, a, t.instance.store.load, more, func(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
 			return f.roundTrip(pathPlain, to, q, a)
 		})
 	}
 	err := send()
 	if err == nil {
-		err = g.continueAfterCopy(t.store, q, a, send)
+		err = g.continueAfterCopy(t.instance.store, q, a, send)
 	}
 	if err != nil {
 		f.awaitContact(ctx, contacts)

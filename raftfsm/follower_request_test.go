@@ -23,7 +23,7 @@ func (c *testConfirmer) transportOver(send appenderFunc) *instanceTransport {
 	i := &instance{ready: make(chan struct{})}
 	i.context, i.cancel = context.WithCancel(c.t.Context())
 	close(i.ready)
-	return &instanceTransport{group: &Group{opts: Options{Uptime: c.now}, followers: c.followers}, instance: i}
+	return &instanceTransport{sentry: &sentry{group: &Group{opts: Options{Uptime: c.now}, followers: c.followers}}, instance: i}
 }
 
 // TestFailedAppendBlocksUntilFollowerResponds checks that the error is withheld from Raft, which would back off

@@ -35,14 +35,10 @@ func (p *progress) recordPace(q *raft.AppendEntriesRequest, sentAt, now time.Dur
 
 // needsSecondCopy reports whether this replica is the only voter of a group that is meant to have more copies.
 func (g *Group) needsSecondCopy() bool {
-	return !g.hasOtherVoter() && g.opts.IsReplicated != nil && g.opts.IsReplicated()
+	return !g.hasOtherVoter() && g.opts.IsReplicated()
 }
 
-func (g *Group) hasOtherVoter() bool {
-	return slices.ContainsFunc(g.latestConfiguration().Servers, func(s raft.Server) bool {
-		return s.Suffrage == raft.Voter && s.ID != g.opts.ID
-	})
-}
+func (g *Group) hasOtherVoter() bool { return g.otherVoters() > 0 }
 
 // presumeLearnersKeepUp is called after an election. Without it, the first entries of a term would be on one disk.
 func (g *Group) presumeLearnersKeepUp() {

@@ -15,9 +15,6 @@ import (
 // Group is this node's replica of one shard. It is safe for concurrent use.
 type Group struct {
 	opts          Options
-	health        nodeHealth
-	budget        nodeBudget
-	owner         groupOwner
 	running       atomic.Pointer[instance] // the current Raft instance; never nil once Open has returned
 	leaderChanges chan bool                // Raft's NotifyCh; any value makes watchLeadership check again
 	pins          checkpointPins
@@ -31,7 +28,7 @@ type Group struct {
 	filter        keyFilter
 	proposeMu     lock.Mutex[proposeLock] // held while a batch is registered and queued in the gate
 	sentry        *sentry
-	stable        raft.StableStore // Options.Stable with the wrappers that Raft uses
+	stable        raft.StableStore // Options.Stable as Raft uses it
 	followers     *followerSet
 	confirmer     *confirmer
 	lease         *leaseHolder   // nil without Options.LeaseReads
@@ -82,14 +79,8 @@ type Group struct {
 	}
 }
 
-// Open starts the replica. It reconciles the log with the store (group_open.go), bootstraps the group if it is new, and
-// starts Raft. A sole voter starts an election immediately. Open does not wait for a leader; see WaitReady.
-func Open(o Options) (*Group, error) {
-	o.EnsureDefaults()
-	if err := o.Validate(); err != nil {
-		return nil, err
-	}
-	o.watchOwnAppends()
+// newGroup returns a group that has not started. The options must have their defaults.
+func newGroup(o Options) *Group {
 	g := &Group{
 		opts:          o,
 		leaderChanges: make(chan bool, 16),
@@ -113,14 +104,23 @@ func Open(o Options) (*Group, error) {
 	g.gate.submit, g.gate.now = g.submitToRaft, o.Uptime
 	g.context, g.cancel = context.WithCancel(context.Background())
 	g.closing = g.context.Done()
-	host := callbacks{&g.opts}
-	g.health, g.budget, g.owner = host, host, host
-	g.sentry = newSentry(o.Transport, g, g.health)
+	g.sentry = newSentry(g)
 	g.followers = newFollowerSet(g)
 	g.confirmer = newConfirmer(g)
 	g.followers.confirmer = g.confirmer
-	g.stable = fencedStable{fatalStable{timedStable{o.Stable, o.Disk}, o.Fatal}, &g.sentry.fence, g.followers.logSync}
-	g.lossGuard = newLossGuard(g, &g.sentry.fence)
+	g.stable = guardedStable{o.Stable, g}
+	g.lossGuard = &lossGuard{group: g, indexes: g.logIndexes}
+	return g
+}
+
+// Open starts the replica. It reconciles the log with the store (group_open.go), bootstraps the group if it is new, and
+// starts Raft. A sole voter starts an election immediately. Open does not wait for a leader; see WaitReady.
+func Open(o Options) (*Group, error) {
+	o.EnsureDefaults()
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	g := newGroup(o)
 	storedPromise, err := g.setUpLeases()
 	if err == nil && o.Repair != nil {
 		err = errors.Join(g.loadAbstention(), g.loadDamage())
@@ -128,7 +128,7 @@ func Open(o Options) (*Group, error) {
 	g.watchLog()
 	g.setUpReads()
 	g.setUpWatch()
-	g.sentry.start(g)
+	g.sentry.goroutines.Go(g.sentry.receiveLoop)
 	if err == nil && o.TakeOver {
 		err = takeOver(&g.opts)
 	}
@@ -149,7 +149,7 @@ func Open(o Options) (*Group, error) {
 		g.goroutines.Go(g.readServer.run)
 		g.goroutines.Go(g.stalls.run)
 	}
-	if k := g.sentry.promises; k != nil && storedPromise > k.duration {
+	if storedPromise > g.sentry.promises.duration {
 		g.goroutines.Go(func() { g.lowerStoredPromise(storedPromise) })
 	}
 	if o.Repair != nil {

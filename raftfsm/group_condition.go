@@ -13,13 +13,13 @@ import (
 // servingCondition returns the flags that can keep a leader from serving. Every read calls it.
 func (g *Group) servingCondition() condition.Set {
 	// A sole voter does not step aside, since no other replica could take over.
-	aside := g.health.isStalled() && g.running.Load() != nil && !g.IsSoleVoter()
+	aside := g.opts.Stalled() && g.running.Load() != nil && !g.IsSoleVoter()
 	return condition.SteppingAside.When(aside) | condition.Halted.When(g.damage.halted.Load()) | condition.AwaitingEntry.When(g.damage.awaitsEntry())
 }
 
 // electionCondition returns the flags that matter in elections and transfers. It may be called before Raft has started.
 func (g *Group) electionCondition() condition.Set {
-	d, node := &g.damage, g.health.nodeCondition()
+	d, node := &g.damage, g.opts.NodeCondition()
 	if lock.Checked && !node.MayServe() {
 		panic(fmt.Sprintf("the node's condition %q forbids serving, but reads do not check it", node))
 	}
@@ -28,7 +28,7 @@ func (g *Group) electionCondition() condition.Set {
 		condition.Abstaining.When(g.abstention.isActive()) |
 		condition.Damaged.When(d.isDamaged() || d.entries.lastFailure.Load() != nil) | // an entry matters once fetching it has failed
 		condition.Backlogged.When(g.sentry.backlog.holdingBack.Load()) |
-		condition.Resigning.When(g.health.isResigning())
+		condition.Resigning.When(g.opts.Resigning())
 }
 
 // condition returns all flags that the replica and its node raise.
@@ -40,7 +40,7 @@ func (g *Group) condition() condition.Set {
 	_, leader := g.Leader()
 	if leader == "" || g.isRestarting() {
 		c |= condition.Leaderless
-	} else if leader != g.opts.ID && g.health.isUnreachable(leader) {
+	} else if leader != g.opts.ID && g.opts.IsUnreachable(leader) {
 		c |= condition.CutOff
 	}
 	isCopying := g.isCopying.Load() || g.files.received.Load()

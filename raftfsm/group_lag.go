@@ -27,7 +27,7 @@ func (g *Group) announcement() announcement {
 	return announcement{g.raft().CommitIndex(), g.logNeeds()}
 }
 
-// noteHeartbeat implements sentryHost. It leaves the message unchanged.
+// noteHeartbeat records the announcement in a heartbeat. It leaves the message unchanged.
 func (g *Group) noteHeartbeat(m *raft.AppendEntriesRequest) {
 	p, ok := cutProgress(new(*m))
 	if !ok || m.Term < g.sentry.fence.term.Load() {

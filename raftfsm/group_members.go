@@ -29,7 +29,7 @@ type committedConfig struct {
 func (f *fsm) recordConfiguration(l *raft.Log) {
 	c, err := decodeConfiguration(l.Data)
 	if err != nil {
-		f.fatal(fmt.Errorf("shard %d: entry %d: %w", f.group, l.Index, err))
+		f.group.opts.Fatal(fmt.Errorf("shard %d: entry %d: %w", f.group.opts.Group, l.Index, err))
 		return
 	}
 	f.latestConfig.Store(&committedConfig{c.Servers, l.Index})
@@ -104,19 +104,10 @@ func (g *Group) checkRemovable(id raft.ServerID, index uint64) (uint64, error) {
 	if index != 0 && index != latest {
 		return 0, ErrConfigurationChanged
 	}
-	voters, votes, found := 0, false, false
-	for _, s := range servers {
-		if s.Suffrage == raft.Voter {
-			voters++
-		}
-		if s.ID == id {
-			found, votes = true, s.Suffrage == raft.Voter
-		}
-	}
-	switch {
-	case !found:
+	switch c := (raft.Configuration{Servers: servers}); {
+	case !isMember(c, id):
 		return 0, ErrNoMember
-	case votes && voters == 1:
+	case isSoleVoter(c, id):
 		return 0, ErrLastVoter
 	case id == g.opts.ID:
 		return 0, ErrOwnLocation

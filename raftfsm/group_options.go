@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -132,12 +133,9 @@ type Options struct {
 	// Patience measures the pauses of the process, and extends Timeouts.Heartbeat and Timeouts.Lease (leader_timeout.go). The
 	// default sees no pauses, and extends nothing.
 	Patience *StarvationMeter
-	// NewCopyPace returns the pacing function of one task that copies data to another replica, or catches up on the log.
-	// The task calls it after each step, and it may sleep. NewExportPace does the same for an Export. By default nothing
-	// is throttled.
-	NewCopyPace, NewExportPace func() func()
-	// NewSendStep, if set, replaces both for sending snapshots. Its result is called after each frame, and with 0 bytes
-	// during the work on a frame. urgent reports that the log retained for the follower is growing too large.
+	// NewSendStep returns the pacing function of one task that copies data to another replica, catches up on the log after a copy,
+	// or writes an Export. The function may sleep. It is called after each frame, and with 0 bytes after each entry and during the
+	// work on a frame. urgent reports that the log retained for the follower is growing too large. By default nothing is throttled.
 	NewSendStep func(export bool) func(bytes int, urgent bool)
 	// HasSpareCPUs reports whether a snapshot may be compressed on several CPUs now, whose time no pacing function would
 	// see. By default it never is.
@@ -192,13 +190,7 @@ type Options struct {
 
 	// MaxInFlight limits the batches in flight across all event loops. It must be between 1 and 1000.
 	MaxInFlight int
-	// KeepBytes is how much log is retained below a checkpoint for lagging followers, if the group has other members.
-	// The default is 256 MiB.
-	KeepBytes int64
-	// PinBytes is how much log may be retained below a checkpoint for a backup, or for a follower that catches up after
-	// a snapshot. The default is 4 GiB.
-	PinBytes int64
-	// RetainLimits, if set, returns upper limits for KeepBytes and PinBytes, which may change while the group runs.
+	// RetainLimits, if set, lowers maxKeepBytes and maxPinBytes (log_retain.go). Its results may change while the group runs.
 	RetainLimits func() (keep, pin int64)
 	// CatchUpLimits, if set, returns how much more log may be retained for a member that needs it (log_retain.go).
 	CatchUpLimits func() CatchUpLimits
@@ -256,55 +248,39 @@ func (o *Options) EnsureDefaults() {
 	orDefault(&o.MaxInFlight, 120)
 	orDefault(&o.MaxEntry, MaxEntry)
 	orDefault(&o.ReadAhead, 32<<20)
-	orDefault(&o.KeepBytes, 256<<20)
-	orDefault(&o.PinBytes, 4<<30)
 	if o.Uptime == nil && o.Clock != nil {
 		clock, start := o.Clock, o.Clock()
 		o.Uptime = func() time.Duration { return clock().Sub(start) }
 	}
-	for _, newPace := range []*func() func(){&o.NewCopyPace, &o.NewExportPace} {
-		if *newPace == nil {
-			*newPace = func() func() { return func() {} }
-		}
+	orDefault(&o.Patience, NewStarvationMeter(o.Timeouts.Heartbeat, o.Uptime))
+	orDefault(&o.NodeClock, new(NodeClock))
+	orDefault(&o.Logger, slog.New(slog.DiscardHandler))
+	if o.Disk == nil {
+		o.Disk = diskwatch.New(o.Uptime)
 	}
-	if o.Patience == nil {
-		o.Patience = NewStarvationMeter(o.Timeouts.Heartbeat, o.Uptime)
+	disk, diskTimeout := o.Disk, o.Timeouts.Disk
+	orDefault(&o.Stalled, func() bool { return disk.Oldest(diskwatch.Append) > diskTimeout })
+	for _, f := range []*func() bool{&o.IsVacant, &o.IsReplicated, &o.DiskFull, &o.ShortOfSpace, &o.Resigning, &o.HasSpareCPUs} {
+		orDefault(f, func() bool { return false })
 	}
-	if o.LeaseClock == nil {
-		o.LeaseClock = o.Uptime
-	}
-	if o.NodeClock == nil {
-		o.NodeClock = new(NodeClock)
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	if o.Level == nil {
-		o.Level = func() uint8 { return engine.FeatureLevel }
-	}
-	if o.OnLeadership == nil {
-		o.OnLeadership = func(bool) {}
-	}
-	if o.OnLanded == nil {
-		o.OnLanded = func() {}
-	}
-	if o.Resigning == nil {
-		o.Resigning = func() bool { return false }
-	}
-	if o.NodeCondition == nil {
-		o.NodeCondition = func() condition.Set { return 0 }
-	}
-	if o.IsUnreachable == nil {
-		o.IsUnreachable = func(raft.ServerID) bool { return false }
-	}
-	if o.OnApplied == nil {
-		o.OnApplied = func() {}
-	}
+	orDefault(&o.IsUnreachable, func(raft.ServerID) bool { return false })
+	orDefault(&o.NodeCondition, func() condition.Set { return 0 })
+	orDefault(&o.LeaseClock, o.Uptime)
+	orDefault(&o.Level, func() uint8 { return engine.FeatureLevel })
+	orDefault(&o.EntryProgress, func() uint64 { return 0 })
+	orDefault(&o.RetainLimits, func() (keep, pin int64) { return maxKeepBytes, maxPinBytes })
+	orDefault(&o.CatchUpLimits, func() CatchUpLimits { return CatchUpLimits{} })
+	orDefault(&o.NewSendStep, func(bool) func(int, bool) { return func(int, bool) {} })
+	orDefault(&o.HoldCommands, func(context.Context) func() { return func() {} })
+	orDefault(&o.OnSnapshotNoSpace, func(index, term uint64) {})
+	orDefault(&o.OnLeadership, func(bool) {})
+	orDefault(&o.OnLanded, func() {})
+	orDefault(&o.OnApplied, func() {})
 }
 
-// orDefault sets *v to d if it is zero.
-func orDefault[T time.Duration | int | int64](v *T, d T) {
-	if *v == 0 {
+// orDefault sets *v, which may be a function, to d if it is zero.
+func orDefault[T any](v *T, d T) {
+	if reflect.ValueOf(v).Elem().IsZero() {
 		*v = d
 	}
 }

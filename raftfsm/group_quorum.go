@@ -1,6 +1,10 @@
 package raftfsm
 
-import "github.com/hashicorp/raft"
+import (
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
 
 // FollowersOfCommit returns how many voters other than the leader have stored every committed entry, at least. ok is false if this
 // replica knows no leader, and so may have missed changes of the configuration.
@@ -32,4 +36,21 @@ func countVoters(servers []raft.Server) (voters int) {
 		}
 	}
 	return voters
+}
+
+func isVoter(servers []raft.Server, id raft.ServerID) bool {
+	return slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Voter })
+}
+
+func isSoleVoter(c raft.Configuration, id raft.ServerID) bool {
+	return isVoter(c.Servers, id) && countVoters(c.Servers) == 1
+}
+
+// otherVoters returns the number of voters in the latest configuration, apart from this replica.
+func (g *Group) otherVoters() int {
+	servers := g.latestConfiguration().Servers
+	if isVoter(servers, g.opts.ID) {
+		return countVoters(servers) - 1
+	}
+	return countVoters(servers)
 }

@@ -37,14 +37,14 @@ func (g *Group) restart(ctx context.Context, between func(old *instance) *applyP
 	}
 	if err := g.rollBackAbandoned(old); err != nil {
 		if g.context.Err() == nil {
-			g.owner.fatal(err)
+			g.opts.Fatal(err)
 		}
 		return err
 	}
 	pacer := between(old)
 	if err := g.startInstance(old.fsm.applyFailed, pacer); err != nil {
 		err = fmt.Errorf("shard %d: restart Raft: %w", g.opts.Group, err)
-		g.owner.fatal(err)
+		g.opts.Fatal(err)
 		return err
 	}
 	return nil
@@ -72,7 +72,6 @@ func (g *Group) onConfigRejected(i *instance) {
 // scheduleRestart disables an instance whose state disagrees with the log, and replaces it in the background.
 func (g *Group) scheduleRestart(i *instance, warning string) {
 	i.cancel()
-	i.checkpoints.close()
 	g.tasks.Go(func() { g.replaceInstance(i, warning) }) // Close waits for tasks after Raft has stopped
 }
 

@@ -51,6 +51,7 @@ func (g *Group) Stats() Stats {
 		State:     g.State().String(),
 		LeaderID:  id,
 		Leader:    address,
+		Servers:   g.LoggedServers(),
 		Heard:     g.raft().LastContact(),
 		Term:      g.raft().CurrentTerm(),
 		LastIndex: g.LastIndex(),
@@ -71,9 +72,6 @@ func (g *Group) Stats() Stats {
 		if keys, total := r.Engine.Store().Staged(); total > 0 {
 			s.Copy = CopyStatus{keys, total, g.opts.Uptime() - time.Duration(g.copyBegun.Load())}
 		}
-	}
-	if f := g.raft().GetConfiguration(); f.Error() == nil {
-		s.Servers = f.Configuration().Servers
 	}
 	return s
 }
@@ -96,7 +94,7 @@ func (g *Group) LastContact() time.Time { return g.raft().LastContact() }
 // LastIndex returns the index of the last entry in this replica's log. It omits entries that are being synced.
 func (g *Group) LastIndex() uint64 {
 	i := g.running.Load()
-	return max(i.store.logSync.limit(i.raft.LastIndex()), i.lastDirectIndex())
+	return max(g.followers.logSync.limit(i.raft.LastIndex()), i.lastDirectIndex())
 }
 
 // State returns the replica's Raft state. A leader that is halted or whose disk is stalled is reported as a follower.

@@ -91,7 +91,7 @@ func TestSoleVoterElectsItselfAtOnceAndReplaysLog(t *testing.T) {
 
 func TestEntriesBelowTheCheckpointAreSkipped(t *testing.T) {
 	e := openFakeEngine(&fakeDisk{ok: true, index: 5})
-	f := newFSM(&Options{Engine: e, Fatal: func(err error) { t.Fatal(err) }}, newInFlight(1), newGate(nil), 9)
+	f := newIdleInstance(t, Options{Engine: e}).fsm
 	entry := (&engine.Batch{}).Seal(engine.Header{})
 	var logs []*raft.Log
 	for i := uint64(3); i <= 8; i++ {

@@ -560,3 +560,38 @@ func eventually(t testing.TB, what string, ok func() bool) {
 		time.Sleep(time.Millisecond)
 	}
 }
+
+// newIdleGroup returns a group that has no goroutines, and the options of a node where o has none.
+func newIdleGroup(t *testing.T, o Options) *Group {
+	defaults := newNode(t, "a").opts
+	orDefault(&o.ID, defaults.ID)
+	orDefault(&o.Engine, defaults.Engine)
+	orDefault(&o.Log, defaults.Log)
+	orDefault(&o.Stable, defaults.Stable)
+	orDefault(&o.Transport, defaults.Transport)
+	orDefault(&o.Sync, defaults.Sync)
+	orDefault(&o.Clock, defaults.Clock)
+	orDefault(&o.Fatal, func(err error) { t.Error(err) })
+	o.EnsureDefaults()
+	g := newGroup(o)
+	if _, err := g.setUpLeases(); err != nil {
+		t.Fatal(err)
+	}
+	g.setUpWatch()
+	return g
+}
+
+// newIdleInstance returns the running instance of an idle group. The test takes the place of Raft, which is a follower without a
+// configuration, and has a log and a state machine of its own.
+func newIdleInstance(t *testing.T, o Options) *instance {
+	g := newIdleGroup(t, o)
+	i, err := g.newInstance(nil)
+	must(t, err)
+	unused := raft.NewInmemStore()
+	i.raft, err = raft.NewRaft(g.opts.raftConfig(), &raft.MockFSM{}, unused, unused, raft.NewInmemSnapshotStore(), NewLoopback("a"))
+	must(t, err)
+	t.Cleanup(func() { must(t, i.stop().Error()) })
+	i.fsm.lastDelivered.Store(i.fsm.appliedIndex)
+	g.running.Store(i)
+	return i
+}

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -68,32 +67,13 @@ func (g *Group) ServesAlone() bool {
 func (g *Group) Prove(after time.Duration, done func(error)) { g.confirmer.confirm(after, done) }
 
 // Votes reports whether this replica is a voter in the latest configuration.
-func (g *Group) Votes() bool {
-	f := g.raft().GetConfiguration() // does not block: the future is already resolved
-	return f.Error() == nil && slices.ContainsFunc(f.Configuration().Servers, func(s raft.Server) bool {
-		return s.ID == g.opts.ID && s.Suffrage == raft.Voter
-	})
-}
+func (g *Group) Votes() bool { return isVoter(g.latestConfiguration().Servers, g.opts.ID) }
 
 // IsSoleVoter reports whether this replica is the only voter in the latest configuration. A replica that has lost its
 // log or waits for an entry is not, whatever its outdated configuration says.
 func (g *Group) IsSoleVoter() bool {
-	f := g.raft().GetConfiguration() // does not block: the future is already resolved
-	if f.Error() != nil || g.abstention.isActive() || g.damage.awaitsEntry() {
-		return false
-	}
-	return isSoleVoter(f.Configuration(), g.opts.ID)
-}
-
-func isSoleVoter(c raft.Configuration, id raft.ServerID) bool {
-	voters, self := 0, false
-	for _, s := range c.Servers {
-		if s.Suffrage == raft.Voter {
-			voters++
-			self = self || s.ID == id
-		}
-	}
-	return self && voters == 1
+	c := g.latestConfiguration()
+	return !g.abstention.isActive() && !g.damage.awaitsEntry() && isSoleVoter(c, g.opts.ID)
 }
 
 // electSelfNow starts an election on a sole voter, so that startup does not wait for the heartbeat timeout. If it
@@ -148,13 +128,13 @@ func (g *Group) watchLeadership(changes <-chan bool) {
 			retry = nil
 		case <-g.stop:
 			if serving {
-				g.owner.leadershipChanged(false)
+				g.opts.OnLeadership(false)
 			}
 			return
 		}
 		if now := g.CanRead(); now != serving {
 			serving = now
-			g.owner.leadershipChanged(now)
+			g.opts.OnLeadership(now)
 		}
 		g.notifyServingChanged()
 		if lost && !electing {
@@ -180,8 +160,7 @@ func (g *Group) logElection(lost bool) {
 	}
 	r := g.raft()
 	heard := r.LastContact()
-	isVacant := g.opts.IsVacant != nil && g.opts.IsVacant()
-	if silent := g.opts.Clock().Sub(heard); !isVacant && !heard.IsZero() && (lost || silent >= g.opts.Timeouts.Heartbeat) {
+	if silent := g.opts.Clock().Sub(heard); !g.opts.IsVacant() && !heard.IsZero() && (lost || silent >= g.opts.Timeouts.Heartbeat) {
 		var previous raft.ServerID
 		if leader := g.sentry.lastLeader.Load(); leader != nil {
 			previous = leader.id

@@ -1,11 +1,5 @@
 package raftfsm
 
-import (
-	"github.com/hashicorp/raft"
-
-	"github.com/larder-db/larder/internal/sys/diskwatch"
-)
-
 // Raft's heartbeats do not need the disk, so followers would keep a leader that cannot make progress. While
 // Options.Stalled reports true, a leader therefore:
 //
@@ -15,35 +9,6 @@ import (
 //
 // A stalled follower does not campaign. When the disk recovers, Raft either discovers the new leader or continues to lead.
 // A sole voter never counts as stalled, since no other replica could take over.
-
-// watchOwnAppends sets the defaults of Options.Disk and Options.Stalled.
-func (o *Options) watchOwnAppends() {
-	if o.Disk == nil {
-		o.Disk = diskwatch.New(o.Uptime)
-	}
-	if o.Stalled == nil {
-		disk, timeout := o.Disk, o.Timeouts.Disk
-		o.Stalled = func() bool { return disk.Oldest(diskwatch.Append) > timeout }
-	}
-}
-
-// timedStable is a stable store whose writes are timed.
-type timedStable struct {
-	raft.StableStore
-	disk *diskwatch.Monitor
-}
-
-// Set writes a value.
-func (s timedStable) Set(key, value []byte) error {
-	defer s.disk.Begin(diskwatch.Append, 0).End()
-	return s.StableStore.Set(key, value)
-}
-
-// SetUint64 writes a number.
-func (s timedStable) SetUint64(key []byte, v uint64) error {
-	defer s.disk.Begin(diskwatch.Append, 0).End()
-	return s.StableStore.SetUint64(key, v)
-}
 
 // checkDiskStall reports whether the replica is stalled. If that differs from the previous result, it logs the change
 // and wakes watchLeadership.

@@ -61,8 +61,10 @@ func (g *Group) transferToFittest(candidates []Follower) (err error) {
 	for _, f := range candidates {
 		ids, addresses[f.ID] = append(ids, f.ID), f.Address
 	}
-	if ids, err = g.health.rankSuccessors(g.context, ids, g.electionCondition().MustHandOver()); err != nil {
-		return fmt.Errorf("shard %d: transfer leadership: %w", g.opts.Group, unfitError{err})
+	if rank := g.opts.RankSuccessors; rank != nil && len(ids) > 0 {
+		if ids, err = rank(g.context, ids, g.electionCondition().MustHandOver()); err != nil {
+			return fmt.Errorf("shard %d: transfer leadership: %w", g.opts.Group, unfitError{err})
+		}
 	}
 	err = fmt.Errorf("shard %d: transfer leadership: %w", g.opts.Group, ErrNotReady)
 	for _, id := range ids {
@@ -174,7 +176,7 @@ func (g *Group) awaitCaughtUp(id raft.ServerID) error {
 func (g *Group) triggerElection(id raft.ServerID, address raft.ServerAddress, pendingRPC *sync.WaitGroup) error {
 	term, _ := g.leadingTerm()
 	ctx, cancel := context.WithTimeout(g.context, g.opts.Timeouts.Election)
-	release := g.owner.holdCommands(ctx)
+	release := g.opts.HoldCommands(ctx)
 	cancel()
 	defer release()
 	g.gate.beginTransfer()
@@ -182,7 +184,7 @@ func (g *Group) triggerElection(id raft.ServerID, address raft.ServerAddress, pe
 		g.gate.endTransfer()
 		wakeUp(g.wakeReaper)
 	}()
-	resigning := g.health.isResigning()
+	resigning := g.opts.Resigning()
 	for round := 0; resigning && round < resignPatience; round++ {
 		if g.pollUntil(ErrNotReady, func() (bool, error) { return g.gate.isDrained() || g.State() != raft.Leader, nil }) == nil {
 			break

@@ -46,7 +46,9 @@ func testHolder(t *testing.T, others ...raft.Server) (*leaseHolder, *testConfirm
 
 // promised returns the response to a heartbeat with a promise of the given duration.
 func promised(term uint64, d time.Duration) *raft.AppendEntriesResponse {
-	return withPromise(&raft.AppendEntriesResponse{Term: term, Success: true}, d).(*raft.AppendEntriesResponse)
+	a := &raft.AppendEntriesResponse{Term: term, Success: true}
+	setPromise(a, d)
+	return a
 }
 
 func TestLeaseExpiryFollowsQuorumOfPromises(t *testing.T) {

@@ -206,7 +206,8 @@ func TestRaftFuturesStillEndWithTheGroup(t *testing.T) {
 func TestRaftIgnoresTheBorrowedFields(t *testing.T) {
 	testBareRaft(t, func(t *testing.T, r *bareRaft) { // its peers mark all their votes
 		r.onAppend = func(_ raft.ServerID, _ *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
-			*a = *withPromise(withSpaceShortage(a), time.Second).(*raft.AppendEntriesResponse)
+			setSpaceShortage(a)
+			setPromise(a, time.Second)
 			return nil
 		}
 		r.lead(voter("b"))

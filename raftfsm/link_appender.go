@@ -36,7 +36,7 @@ func (p *streamAppender) receive(message []byte) {
 	q.RPCHeader = p.header
 	request := pendingRequest{id, lastIndexOf(q)}
 	// The check of such a request may write to the disk (abstainIfReturning).
-	mayBlock := p.sentry.lossGuard.suspect.Load() && slices.ContainsFunc(q.Entries, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
+	mayBlock := p.sentry.group.MayHaveForgotten() && slices.ContainsFunc(q.Entries, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 	if mayBlock || len(p.pending) == cap(p.pending) || p.sentry.checkIncoming(q) != nil || p.sentry.inbox.add(raft.RPC{Command: q, RespChan: p.responses}) != nil {
 		p.respond(id, new(raft.AppendEntriesResponse)) // the leader repeats the request on Raft's transport, which reports the cause
 		return

@@ -6,7 +6,6 @@ type (
 	restartLock     struct{} // Group.restartMu
 	applyLock       struct{} // fsm.mu
 	directStoreLock struct{} // directSession.storeMu
-	checkpointLock  struct{} // checkpointGate
 	holdsLock       struct{} // Group.holds
 	proposeLock     struct{} // Group.proposeMu
 	gateLock        struct{} // gate.mu
@@ -19,4 +18,4 @@ type (
 	stableLock      struct{} // groupStable.mu
 )
 
-var _ = lock.Order(restartLock{}, applyLock{}, directStoreLock{}, checkpointLock{}, holdsLock{}, proposeLock{}, gateLock{}, confirmerLock{}, readServerLock{}, readClientLock{}, inboxLock{}, leaseLock{}, fenceLock{}, stableLock{})
+var _ = lock.Order(restartLock{}, applyLock{}, directStoreLock{}, holdsLock{}, proposeLock{}, gateLock{}, confirmerLock{}, readServerLock{}, readClientLock{}, inboxLock{}, leaseLock{}, fenceLock{}, stableLock{})

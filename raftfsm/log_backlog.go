@@ -26,10 +26,7 @@ import (
 // A replica that is holding back commits could not serve as leader. It rejects leadership transfers and lets other
 // replicas campaign first.
 type backlog struct {
-	opts    *Options
-	uptime  func() time.Duration
-	running func() *instance // returns nil before Raft has started
-	damage  *damageState
+	group *Group
 
 	lastMessage atomic.Int64 // uptime of the latest message from a leader
 	holdingBack atomic.Bool  // commits are being held back
@@ -64,9 +61,6 @@ type entryProgress struct {
 
 // sample reads the counter. If counts is false, it ignores the progress since the last call.
 func (p *entryProgress) sample(o *Options, now time.Duration, counts bool) {
-	if o.EntryProgress == nil {
-		return
-	}
 	counter := o.EntryProgress()
 	if counter != p.counter && counts {
 		p.seenAt = now
@@ -103,14 +97,14 @@ const (
 
 // stepEnd returns the last index of a step that begins after the given index.
 func (b *backlog) stepEnd(after uint64) uint64 {
-	return b.opts.Log.Span(after, maxStepBatches*(b.opts.MaxInFlight+barrierSlots), maxStepBytes)
+	return b.group.opts.Log.Span(after, maxStepBatches*(b.group.opts.MaxInFlight+barrierSlots), maxStepBytes)
 }
 
 // noteLeaderMessage records the arrival of a leader's message and its commit index, which is 0 for a heartbeat. After a
 // silence of a heartbeat timeout the replica may lack many entries, so it stops being current.
 func (b *backlog) noteLeaderMessage(committed uint64) {
-	now := b.uptime()
-	if silent := now - time.Duration(b.lastMessage.Swap(int64(now))); silent >= b.opts.Timeouts.Heartbeat {
+	now := b.group.Uptime()
+	if silent := now - time.Duration(b.lastMessage.Swap(int64(now))); silent >= b.group.opts.Timeouts.Heartbeat {
 		b.isCurrent.Store(false)
 	}
 	if committed > 0 {
@@ -121,7 +115,7 @@ func (b *backlog) noteLeaderMessage(committed uint64) {
 // sampleLag updates isCurrent from the lag sample in progress. If that sample is complete or there is none, it starts a
 // new one for the given commit index.
 func (b *backlog) sampleLag(now time.Duration, committed uint64) {
-	i := b.running()
+	i := b.group.running.Load()
 	if i == nil {
 		return
 	}
@@ -146,8 +140,8 @@ func (b *backlog) sampleLag(now time.Duration, committed uint64) {
 // because every replica needs the time.
 func (b *backlog) sampleProgressLocked(now time.Duration, committed uint64) {
 	b.mu.committed = max(b.mu.committed, committed)
-	maxUnapplied := uint64(b.opts.MaxInFlight + barrierSlots) // on the leader
-	b.mu.progress.sample(b.opts, now, b.mu.committed <= b.opts.Engine.AppliedIndex()+maxUnapplied)
+	maxUnapplied := uint64(b.group.opts.MaxInFlight + barrierSlots) // on the leader
+	b.mu.progress.sample(&b.group.opts, now, b.mu.committed <= b.group.opts.Engine.AppliedIndex()+maxUnapplied)
 }
 
 // isAppliedLocked reports whether all entries up to index are applied. The engine's applied index counts only commands,
@@ -156,7 +150,7 @@ func (b *backlog) isAppliedLocked(i *instance, index uint64, now time.Duration) 
 	if i.raft.AppliedIndex() < index {
 		return false
 	}
-	return b.opts.Engine.AppliedIndex() >= index || b.isFSMIdleLocked(i, now)
+	return b.group.opts.Engine.AppliedIndex() >= index || b.isFSMIdleLocked(i, now)
 }
 
 // isFSMIdleLocked samples the FSM's activity and reports whether it has had no call for fsmIdleAfter.
@@ -172,12 +166,12 @@ func (b *backlog) isFSMIdleLocked(i *instance, now time.Duration) bool {
 // limitCommitIndex lowers the commit index of a leader's message to the end of the current step if the follower is far
 // behind. It then saves a copy of the message for repeatHeld. A halted replica learns of no commits.
 func (b *backlog) limitCommitIndex(m *raft.AppendEntriesRequest) {
-	if b.damage.isHalted() {
+	if b.group.damage.isHalted() {
 		m.LeaderCommitIndex = 0
 		b.clearHeld()
 	}
-	committed, i := m.LeaderCommitIndex, b.running()
-	if i == nil || b.heldMessage == nil && committed <= b.opts.Engine.AppliedIndex()+maxUnsteppedLag {
+	committed, i := m.LeaderCommitIndex, b.group.running.Load()
+	if i == nil || b.heldMessage == nil && committed <= b.group.opts.Engine.AppliedIndex()+maxUnsteppedLag {
 		return
 	}
 	if b.stepInstance != i {
@@ -215,9 +209,9 @@ func (b *backlog) clearHeld() {
 // advanceStep returns the highest commit index that Raft may be given now, and whether that begins a new step. A new
 // step begins only when most of the previous one is applied.
 func (b *backlog) advanceStep(i *instance) (to uint64, begins bool) {
-	handed, applied := i.raft.AppliedIndex(), b.opts.Engine.AppliedIndex()
+	handed, applied := i.raft.AppliedIndex(), b.group.opts.Engine.AppliedIndex()
 	b.mu.Lock()
-	idle := b.isFSMIdleLocked(i, b.uptime())
+	idle := b.isFSMIdleLocked(i, b.group.Uptime())
 	b.mu.Unlock()
 	b.releasedCommit = max(b.releasedCommit, handed)
 	if awaited := i.judge.awaited.Load(); awaited > b.releasedCommit { // the step cannot be applied without this verdict
@@ -235,7 +229,7 @@ func (b *backlog) advanceStep(i *instance) (to uint64, begins bool) {
 // whenever waiting, the number of messages already queued for Raft, is positive.
 func (b *backlog) poll(waiting int) *raft.AppendEntriesRequest {
 	if until := b.sampleTarget(); until > 0 {
-		b.sampleLag(b.uptime(), until)
+		b.sampleLag(b.group.Uptime(), until)
 	}
 	if waiting > 0 {
 		return nil
@@ -257,8 +251,8 @@ func (b *backlog) repeatHeld() (m *raft.AppendEntriesRequest) {
 	if b.heldMessage == nil {
 		return nil
 	}
-	i := b.running()
-	if i == nil || i != b.stepInstance || b.uptime()-time.Duration(b.lastMessage.Load()) > b.opts.Timeouts.Heartbeat/2 {
+	i := b.group.running.Load()
+	if i == nil || i != b.stepInstance || b.group.Uptime()-time.Duration(b.lastMessage.Load()) > b.group.opts.Timeouts.Heartbeat/2 {
 		return nil
 	}
 	to, begins := b.advanceStep(i)
@@ -276,5 +270,5 @@ func (b *backlog) repeatHeld() (m *raft.AppendEntriesRequest) {
 // needsPoll reports whether poll should run on a timer: commits are held back or the replica is not current, and a
 // leader was heard from recently.
 func (b *backlog) needsPoll() bool {
-	return (b.heldMessage != nil || !b.isCurrent.Load()) && b.uptime()-time.Duration(b.lastMessage.Load()) < b.opts.Timeouts.Heartbeat
+	return (b.heldMessage != nil || !b.isCurrent.Load()) && b.group.Uptime()-time.Duration(b.lastMessage.Load()) < b.group.opts.Timeouts.Heartbeat
 }

@@ -47,7 +47,7 @@ func (g *Group) checkLeaderEntry(leaderTerm, index, term uint64) error {
 	err := fmt.Errorf("shard %d: the leader's entry %d of term %d contradicts this replica's checkpoint at entry %d of term %d: %w",
 		g.opts.Group, index, term, durable, durableTerm, errRolledBack)
 	if !g.rolledBack.Swap(true) {
-		g.owner.fatal(err)
+		g.opts.Fatal(err)
 	}
 	return err
 }

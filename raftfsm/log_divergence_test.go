@@ -44,7 +44,7 @@ func TestLeaderThatContradictsTheCheckpointIsFatal(t *testing.T) {
 				if asEntry {
 					m = &raft.AppendEntriesRequest{Term: c.leaderTerm, Entries: []*raft.Log{{Index: index, Term: c.term}}}
 				}
-				err := n.group.checkLeaderMessage(m)
+				err := n.group.checkLeaderLog(m)
 				if fatal := n.fatal.Load() != nil; fatal != c.fatal || errors.Is(err, errRolledBack) != c.fatal {
 					t.Errorf("%s: fatal is %t with the error %v, want %t", c.name, fatal, err, c.fatal)
 				}

@@ -11,7 +11,7 @@ import (
 
 // A backup client first copies a shard's checkpoint and later requests the log after it, possibly after hours spent on
 // other shards. The log is therefore retained from an export's last entry while the export is open, and for LendTime
-// after it is closed. Each request for the log retains the remainder for another LendTime. At most Options.PinBytes are
+// after it is closed. Each request for the log retains the remainder for another LendTime. At most maxPinBytes are
 // retained below a checkpoint.
 //
 // A client that names its lease retains only the log from its latest request on, and can end the lease early.

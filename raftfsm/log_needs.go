@@ -109,7 +109,7 @@ func (t *needTracker) endInheritedCopy() {
 
 // needsPin reports whether a follower lacks too much to rely on the log that is retained in any case.
 func (g *Group) needsPin(matchIndex uint64) bool {
-	keepBytes, _ := g.budget.retention()
+	keepBytes, _ := g.retention()
 	return g.lacksMoreThan(matchIndex, condition.MaxLag, keepBytes/4)
 }
 

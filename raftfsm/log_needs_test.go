@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestAllReplicasRetainTheLogForAnAbsentMember checks that a member which has missed far more than KeepBytes catches up from
+// TestAllReplicasRetainTheLogForAnAbsentMember checks that a member which has missed far more than keepBytes catches up from
 // the log of a later leader, and that the log is released once the member has missed more than a limit.
 func TestAllReplicasRetainTheLogForAnAbsentMember(t *testing.T) {
 	for _, c := range []struct {
@@ -31,7 +31,8 @@ func TestAllReplicasRetainTheLogForAnAbsentMember(t *testing.T) {
 
 func testAbsentMember(t *testing.T, limits CatchUpLimits, installs int) {
 	network, leader, others := threeVoters(t, func(n *node) {
-		n.opts.KeepBytes, n.opts.CatchUpLimits = 500, func() CatchUpLimits { return limits }
+		n.opts.retain(500, maxPinBytes)
+		n.opts.CatchUpLimits = func() CatchUpLimits { return limits }
 	})
 	successor, absent := others[0], others[1]
 	present := []*node{leader, successor}
@@ -73,7 +74,7 @@ func testAbsentMember(t *testing.T, limits CatchUpLimits, installs int) {
 // A follower may open the copy of an earlier leader just after the current one has found the end of its old log.
 func TestLeaderContinuesAfterACopyThatItHasNotSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network, leader, others := threeVoters(t, stableLeader, func(n *node) { n.opts.KeepBytes = 1 << 20 })
+		network, leader, others := threeVoters(t, stableLeader, func(n *node) { n.opts.retain(1<<20, maxPinBytes) })
 		present, copied := []*node{leader, others[0]}, others[1]
 		commit(t, present, "first")
 		eventually(t, "the write is applied", copied.stateIs("first"))

@@ -52,10 +52,10 @@ func (s *logStore) load(placeholder *raft.Log) (*raft.Log, error) {
 // damagedPlaceholder sets l to a placeholder if err is about a damaged entry that will be repaired, and reports whether it
 // is. The entry may turn out not to be a command.
 func (s *logStore) damagedPlaceholder(index uint64, l *raft.Log, err error) bool {
-	if s.damage == nil || !s.damage.entries.covers(err) {
+	if !s.group.damage.entries.covers(err) {
 		return false
 	}
-	term, err := s.damage.entries.log.Term(index)
+	term, err := s.Log.Term(index)
 	*l = raft.Log{Index: index, Term: term, Type: raft.LogCommand, Extensions: placeholderMark}
 	return err == nil
 }

@@ -47,10 +47,7 @@ func readRequest(t *testing.T, s *logStore) *raft.AppendEntriesRequest {
 
 func runningLogStore(t *testing.T, o *Options) *logStore {
 	t.Helper()
-	s, err := newLogStore(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := newIdleInstance(t, *o).store
 	s.readAhead.limit = 4 << 20
 	s.readAhead.running.Store(true)
 	return s

@@ -16,21 +16,32 @@ import (
 // How much log is retained below the last checkpoint:
 //
 //	the replica is the only member       nothing
-//	the group has other members          Options.KeepBytes, so that a briefly absent follower needs no copy
+//	the group has other members          keepBytes, so that a briefly absent follower needs no copy
 //	a member is down, or lags            from its last acknowledged index, up to CatchUpLimits.MemberBytes
-//	a member is being copied             from the copy's index, up to Options.PinBytes or CatchUpLimits.CopyBytes
+//	a member is being copied             from the copy's index, up to pinBytes or CatchUpLimits.CopyBytes
 //	a member is catching up after that   from its last acknowledged index, up to the same limit
-//	a backup is in progress              from the exported checkpoint (log_lend.go), up to Options.PinBytes
+//	a backup is in progress              from the exported checkpoint (log_lend.go), up to pinBytes
 //	the log is archived                  from the last archived index (log_archive.go), up to the archive's limit
 //
 // All replicas retain what a member needs (log_needs.go). A member that has been copied thus finds the entries after the
 // copy, however many checkpoints have been taken since, and whichever replica leads. Once a limit has cost a member an
 // entry, the rest is useless to it, and is released.
 
+const (
+	maxKeepBytes = 256 << 20 // for followers that lag
+	maxPinBytes  = 4 << 30   // for a backup, or for a follower that catches up after a copy
+)
+
+// retention returns the current values of keepBytes and pinBytes.
+func (g *Group) retention() (keepBytes, pinBytes int64) {
+	keepBytes, pinBytes = g.opts.RetainLimits()
+	return min(keepBytes, maxKeepBytes), min(pinBytes, maxPinBytes)
+}
+
 // CatchUpLimits raises the limits of the retained log for members that need it. It never lowers them.
 type CatchUpLimits struct {
-	MemberBytes int64  // instead of Options.KeepBytes, for a member that is down or lags
-	CopyBytes   int64  // instead of Options.PinBytes, for a member that is being copied or catches up after that
+	MemberBytes int64  // instead of keepBytes, for a member that is down or lags
+	CopyBytes   int64  // instead of pinBytes, for a member that is being copied or catches up after that
 	Entries     uint64 // limits both, because the log's index is in memory
 }
 
@@ -106,8 +117,8 @@ func (g *Group) retentionFloor(index uint64, usualBytes, raisedBytes int64, rais
 // hasRoomToCatchUp reports whether a follower at index has a quarter of the limits for a copy left.
 func (g *Group) hasRoomToCatchUp(index uint64) bool {
 	durable, _, _, _, _ := g.opts.Engine.Durable()
-	_, pinBytes := g.budget.retention()
-	raised := g.budget.catchUpLimits()
+	_, pinBytes := g.retention()
+	raised := g.opts.CatchUpLimits()
 	floor := g.retentionFloor(durable, pinBytes/4*3, raised.CopyBytes/4*3, raised.Entries/4*3)
 	return floor <= index && g.logContinuesFrom(index)
 }
@@ -115,9 +126,9 @@ func (g *Group) hasRoomToCatchUp(index uint64) bool {
 // firstIndexForMembers returns the first entry that is retained for other members below the checkpoint at index. Only a
 // leader exceeds maxKeep bytes, and only for a copy.
 func (g *Group) firstIndexForMembers(index uint64, maxKeep int64) uint64 {
-	keepBytes, pinBytes := g.budget.retention()
+	keepBytes, pinBytes := g.retention()
 	keepBytes = min(keepBytes, maxKeep)
-	raised, needs := g.budget.catchUpLimits(), g.logNeeds()
+	raised, needs := g.opts.CatchUpLimits(), g.logNeeds()
 	keep := min(index, g.opts.Log.Behind(index, keepBytes))
 	if needs.member != 0 {
 		floor := g.retentionFloor(index, keepBytes, min(raised.MemberBytes, maxKeep), raised.Entries)
@@ -142,7 +153,7 @@ func (g *Group) firstIndexForMembers(index uint64, maxKeep int64) uint64 {
 // firstRetainedIndex returns the first entry to keep when the log is truncated below the checkpoint at index. For maxKeep,
 // see firstIndexForMembers. It also drops the pins of replicas that are no longer its followers.
 func (g *Group) firstRetainedIndex(index uint64, maxKeep int64) uint64 {
-	_, pinBytes := g.budget.retention()
+	_, pinBytes := g.retention()
 	g.followers.dropRemoved()
 	if g.raft().State() != raft.Leader {
 		for _, f := range g.followers.list() {
@@ -217,11 +228,11 @@ func (g *Group) LogSinceCheckpoint() int64 { return max(0, g.opts.Log.Bytes()-g.
 // LogKept returns how many bytes of log below the last checkpoint may currently be retained for other members, the
 // archive or a backup. It is a limit, not the actual size.
 func (g *Group) LogKept() (bytes int64) {
-	keepBytes, pinBytes := g.budget.retention()
+	keepBytes, pinBytes := g.retention()
 	durable, _, _, _, _ := g.opts.Engine.Durable()
 	if !g.isOnlyMember() {
 		bytes = keepBytes
-		raised, needs := g.budget.catchUpLimits(), g.logNeeds()
+		raised, needs := g.opts.CatchUpLimits(), g.logNeeds()
 		if needs.member != 0 && needs.member < durable {
 			bytes = max(bytes, raised.MemberBytes)
 		}
@@ -240,7 +251,5 @@ func (g *Group) LogKept() (bytes int64) {
 
 // isOnlyMember reports whether the latest configuration contains no other replica.
 func (g *Group) isOnlyMember() bool {
-	f := g.raft().GetConfiguration() // does not block
-	servers := f.Configuration().Servers
-	return f.Error() == nil && (len(servers) == 0 || len(servers) == 1 && servers[0].ID == g.opts.ID)
+	return !slices.ContainsFunc(g.latestConfiguration().Servers, func(s raft.Server) bool { return s.ID != g.opts.ID })
 }

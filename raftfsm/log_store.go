@@ -3,7 +3,6 @@ package raftfsm
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"sync/atomic"
 
@@ -17,31 +16,17 @@ import (
 // throttles reads, and never deletes the entry at the last checkpoint.
 type logStore struct {
 	Log
-	engine           Engine
-	lastAtOpen       uint64
-	readAhead        readAhead
-	cache            entryCache
-	verdicts         logVerdicts
-	disk             *diskwatch.Monitor
-	sync             func() error
-	fatal            func(error)
-	logger           *slog.Logger
-	pacer            *applyPacer                       // nil if applying is not throttled
-	followerDiskFull func() bool                       // reports that the disk is full and this replica does not lead; may be nil
-	summarize        func(...*raft.Log)                // called for the entries that Raft scans at its start, and for those stored; may be nil
-	onConfigRejected func()                            // called when a configuration entry could not be stored
-	checkReports     func([]*raft.Log) error           // validates reports of direct entries
-	suffixDeleted    bool                              // a suffix was deleted; Raft's last index is stale until the next append
-	truncatePrefix   func(below, durable uint64) error // truncates below a checkpoint; if nil, Log.CutBelow is used
-	unreadableIndex  atomic.Uint64                     // the last entry that load could not read
-	termUnknown      atomic.Bool                       // Raft has seen a placeholder without a term, and may mistake it for a conflict
+	group    *Group
+	instance *instance
+	engine   Engine
 
-	appendLogs func([]*raft.Log) (finishSync func() error, err error) // Group.appendForRaft
-	onDurable  func([]*raft.Log)                                      // Group.noteDurable
-	logSync    *logSync
-
-	damage           *damageState            // may be nil
-	awaitsRedelivery func(index uint64) bool // fsm.awaitsRedelivery; may be nil
+	lastAtOpen      uint64
+	readAhead       readAhead
+	cache           entryCache
+	verdicts        logVerdicts
+	suffixDeleted   bool          // a suffix was deleted; Raft's last index is stale until the next append
+	unreadableIndex atomic.Uint64 // the last entry that load could not read
+	termUnknown     atomic.Bool   // Raft has seen a placeholder without a term, and may mistake it for a conflict
 }
 
 var (
@@ -49,24 +34,12 @@ var (
 	_ raft.MonotonicLogStore = (*logStore)(nil)
 )
 
-func newLogStore(o *Options) (*logStore, error) {
-	last, err := o.Log.LastIndex()
-	if err != nil {
-		return nil, fmt.Errorf("last index of the log: %w", err)
-	}
-	s := &logStore{Log: o.Log, engine: o.Engine, lastAtOpen: last, disk: o.Disk, sync: o.Sync, fatal: o.Fatal,
-		logger: o.Logger.With("shard", o.Group)}
-	s.standAlone()
-	checkpoint, _, _, _, _ := o.Engine.Durable()
-	s.verdicts.init(o.Log, checkpoint)
-	s.readAhead.lastAtOpen = last
-	return s, nil
-}
-
-// standAlone makes the store work without a Group, which replaces these fields.
-func (s *logStore) standAlone() {
-	s.appendLogs = func(logs []*raft.Log) (func() error, error) { return nil, s.Log.StoreLogs(logs) }
-	s.onDurable, s.logSync = func([]*raft.Log) {}, newLogSync()
+// newLogStore returns the store of an instance that begins with a log which ends at last.
+func newLogStore(g *Group, i *instance, last uint64) *logStore {
+	s := &logStore{Log: g.opts.Log, group: g, instance: i, engine: g.opts.Engine, lastAtOpen: last}
+	s.verdicts.init(s.Log, g.durableIndex())
+	s.readAhead.limit, s.readAhead.lastAtOpen = g.opts.ReadAhead, last
+	return s
 }
 
 // FirstIndex always returns 0. Raft uses the first index for compaction, where DeleteRange does not need it, and to
@@ -85,28 +58,29 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 // remaining space for Raft's own entries. A failure right after a suffix was deleted is fatal. The sync may outlast the call
 // (log_sync.go).
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
+	g, i := s.group, s.instance
 	if slices.ContainsFunc(logs, isReport) { // the entries are in the log already
-		return s.checkReports(logs)
+		return i.direct.Load().checkReports(logs)
 	}
 	if len(logs) == 0 {
 		return nil
 	}
-	if err := s.logSync.awaitAll(); err != nil { // S4
+	if err := g.followers.logSync.awaitAll(); err != nil { // S4
 		return err
 	}
 	enforceBoundTerms(logs)
 	convertVerdicts(logs)
-	if !s.suffixDeleted && s.followerDiskFull != nil && s.followerDiskFull() && countCommands(logs) > 0 {
+	if !s.suffixDeleted && g.isFollowerOnFullDisk() && countCommands(logs) > 0 {
 		return fmt.Errorf("%w: the disk is full", aof.ErrNoRoom)
 	}
 	for _, l := range logs {
 		s.prefetchKeys(l)
 	}
-	write := s.disk.Begin(diskwatch.Append, int64(totalEntryBytes(logs)))
-	finishSync, err := s.appendLogs(logs)
+	write := g.opts.Disk.Begin(diskwatch.Append, int64(totalEntryBytes(logs)))
+	finishSync, err := g.appendForRaft(i, logs)
 	configuration := slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 	if err == nil && (configuration || slices.ContainsFunc(logs, isVerdict)) {
-		err = s.sync()
+		err = g.opts.Sync()
 	}
 	if finishSync == nil {
 		write.End()
@@ -118,31 +92,34 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	s.suffixDeleted = false
 	s.cache.add(logs)
 	s.verdicts.add(logs...)
-	if s.summarize != nil {
-		s.summarize(logs...)
-	}
+	g.summarize(i, logs...)
 	if finishSync == nil {
-		s.onDurable(logs)
+		g.noteDurable(i, logs)
 		return nil
 	}
-	s.logSync.start(logs[0].Index, func() error {
+	g.followers.logSync.start(logs[0].Index, func() error {
 		err := finishSync()
 		write.End()
 		if err == nil {
-			s.onDurable(logs)
+			g.noteDurable(i, logs)
 		}
 		return err
 	})
 	return nil
 }
 
+func (g *Group) isFollowerOnFullDisk() bool {
+	running := g.running.Load()
+	return g.opts.DiskFull() && running != nil && running.raft.State() != raft.Leader
+}
+
 // handleStoreError is called if entries could not be stored. configuration is set if one of them is a configuration.
 func (s *logStore) handleStoreError(err error, configuration bool) {
 	if s.suffixDeleted {
-		s.fatal(fmt.Errorf("conflicting log entries were deleted, but their replacements cannot be stored: %w", err))
+		s.group.opts.Fatal(fmt.Errorf("conflicting log entries were deleted, but their replacements cannot be stored: %w", err))
 	}
-	if configuration && s.onConfigRejected != nil {
-		s.onConfigRejected()
+	if configuration {
+		s.group.onConfigRejected(s.instance)
 	}
 }
 
@@ -151,13 +128,13 @@ func (s *logStore) storeDirect(logs []*raft.Log) error {
 	for _, l := range logs {
 		s.prefetchKeys(l)
 	}
-	defer s.disk.Begin(diskwatch.Append, int64(totalEntryBytes(logs))).End()
+	defer s.group.opts.Disk.Begin(diskwatch.Append, int64(totalEntryBytes(logs))).End()
 	return s.Log.StoreLogs(logs)
 }
 
 // prefetchKeys starts loading the keys of a command entry, unless applying is throttled.
 func (s *logStore) prefetchKeys(l *raft.Log) {
-	if l.Type == raft.LogCommand && !s.pacer.isActive() && !s.damage.isHalted() {
+	if l.Type == raft.LogCommand && !s.instance.pacer.isActive() && !s.group.damage.isHalted() {
 		s.engine.Prefetch(l.Data)
 	}
 }
@@ -171,9 +148,7 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	case err != nil:
 	case !s.readAhead.running.Load():
 		s.verdicts.add(l)
-		if s.summarize != nil {
-			s.summarize(l)
-		}
+		s.group.summarize(s.instance, l)
 	case isVerdict(l): // a follower reads an entry when it has been committed
 		wakeUp(s.verdicts.changed)
 	}
@@ -190,7 +165,7 @@ func (s *logStore) getLog(index uint64, l *raft.Log) error {
 	var err error
 	switch applied := s.engine.AppliedIndex(); {
 	case s.cache.get(index, l):
-	case index <= applied || s.damage.isHalted() || s.readAhead.isFull(applied):
+	case index <= applied || s.group.damage.isHalted() || s.readAhead.isFull(applied):
 		err = s.readOrPlaceholder(index, l)
 	default:
 		err = s.Log.GetLog(index, l)
@@ -198,7 +173,7 @@ func (s *logStore) getLog(index uint64, l *raft.Log) error {
 	if err != nil {
 		return s.handleReadError(index, l, err)
 	}
-	if !s.damage.isHalted() {
+	if !s.group.damage.isHalted() {
 		s.readAhead.add(l, s.engine.AppliedIndex)
 	}
 	return nil
@@ -212,16 +187,17 @@ func (s *logStore) handleReadError(index uint64, l *raft.Log, err error) error {
 		return err
 	}
 	if durable, _, _, _, ok := s.engine.Durable(); ok && index < durable {
-		s.logger.Error("a log entry cannot be read; followers that need it will be sent a snapshot", "index", index, "error", err)
+		s.group.opts.Logger.Error("a log entry cannot be read; followers that need it will be sent a snapshot",
+			"shard", s.group.opts.Group, "index", index, "error", err)
 		return raft.ErrLogNotFound
 	}
 	if s.damagedPlaceholder(index, l, err) {
 		return nil
 	}
-	if index <= s.engine.AppliedIndex() && (s.awaitsRedelivery == nil || !s.awaitsRedelivery(index)) {
+	if index <= s.engine.AppliedIndex() && !s.instance.fsm.awaitsRedelivery(index) {
 		return err
 	}
-	s.fatal(fmt.Errorf("entry %d of the log, which has to be applied, cannot be read: %w", index, err))
+	s.group.opts.Fatal(fmt.Errorf("entry %d of the log, which has to be applied, cannot be read: %w", index, err))
 	// Fatal may return in an embedded server, whose process must survive. A placeholder without a term can never be loaded.
 	s.termUnknown.Store(true)
 	*l = raft.Log{Index: index, Type: raft.LogCommand, Extensions: placeholderMark}
@@ -237,18 +213,14 @@ func (s *logStore) DeleteRange(from, to uint64) error {
 	durable, _, _, _, ok := s.engine.Durable()
 	switch {
 	case ok && to <= durable:
-		below := min(to+1, durable)
-		if s.truncatePrefix != nil {
-			return s.truncatePrefix(below, durable)
-		}
-		return s.CutBelow(below)
+		return s.group.truncateLog(min(to+1, durable), durable)
 	case s.termUnknown.Load():
 		return fmt.Errorf("delete entries %d to %d of the log: the replica has failed", from, to)
 	case !ok || from > durable:
 		if applied := s.engine.AppliedIndex(); from <= applied {
 			err := fmt.Errorf("the leader lacks entries from %d on, and this replica has applied them up to %d: a majority of the "+
 				"group has lost committed entries. This replica will restart from its checkpoint", from, applied)
-			s.fatal(err)
+			s.group.opts.Fatal(err)
 			return err
 		}
 		if err := s.Log.DeleteRange(from, to); err != nil {

@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"errors"
-	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -45,9 +44,7 @@ func brokenStore(t *testing.T) (s *logStore, l *brokenLog, fatal *error) {
 	storeEntries(t, l.memoryLog, 1, 20, 1)
 	e := openFakeEngine(&fakeDisk{ok: true, index: 10})
 	e.applied = 15
-	s = &logStore{Log: l, engine: e, logger: slog.New(slog.DiscardHandler),
-		sync: func() error { return nil }, fatal: func(err error) { *fatal = err }}
-	s.standAlone()
+	s = newIdleInstance(t, Options{Log: l, Engine: e, Fatal: func(err error) { *fatal = err }}).store
 	s.readAhead.running.Store(true)
 	return s, l, fatal
 }
@@ -140,7 +137,7 @@ func TestTruncatingAppliedEntriesIsFatal(t *testing.T) {
 func TestStableStoreWriteFailureIsFatal(t *testing.T) {
 	var fatal error
 	left := 0
-	s := fatalStable{failingStable{NewMemoryStable().Group(7), &left}, func(err error) { fatal = err }}
+	s := newIdleGroup(t, Options{Stable: failingStable{NewMemoryStable().Group(7), &left}, Fatal: func(err error) { fatal = err }}).stable
 	if err := s.SetUint64(keyCurrentTerm, 1); !errors.Is(err, errCrash) || !errors.Is(fatal, errCrash) {
 		t.Fatal(err, fatal)
 	}
@@ -201,7 +198,7 @@ func TestRecentEntriesAreCached(t *testing.T) {
 // vote and follow, and entries that replace a truncated suffix.
 func TestFollowerOnFullDiskRejectsOnlyNewCommands(t *testing.T) {
 	s, l, fatal := brokenStore(t)
-	s.followerDiskFull = func() bool { return true }
+	s.group.opts.DiskFull = func() bool { return true }
 	if err := s.StoreLog(&raft.Log{Index: 21, Term: 1, Type: raft.LogCommand, Data: []byte("x")}); !errors.Is(err, aof.ErrNoRoom) {
 		t.Errorf("new command: got %v, want ErrNoRoom", err)
 	}

@@ -21,7 +21,7 @@ import (
 //	RequestVoteRequest         Candidate       0 't' the term whose lease has ended   lease_promise.go
 //	response to a (pre-)vote   Addr            0 'd'                                  vote_ballot.go
 //
-// The functions that add a meaning return a copy, because Raft reuses and shares its messages.
+// The functions that add a meaning to a request return a copy, because Raft reuses and shares its requests.
 
 var (
 	progressPrefix = []byte{0, 'p'}
@@ -89,15 +89,9 @@ func announcementOf(m *raft.AppendEntriesRequest) (a announcement, ok bool) {
 	return announcement{binary.BigEndian.Uint64(b), needs}, true
 }
 
-// withPromise returns a heartbeat's response that states a promise of the given duration. Other values are returned unchanged.
-func withPromise(response any, d time.Duration) any {
-	a, ok := response.(*raft.AppendEntriesResponse)
-	if !ok || a == nil {
-		return response
-	}
-	m := *a
-	m.Addr = encodeNumber(promisePrefix, uint64(d))
-	return &m
+// setPromise makes a heartbeat's response state a promise of the given duration.
+func setPromise(a *raft.AppendEntriesResponse, d time.Duration) {
+	a.Addr = encodeNumber(promisePrefix, uint64(d))
 }
 
 // promiseOf returns the duration of the promise in a heartbeat's response, or 0 if there is none.
@@ -106,16 +100,9 @@ func promiseOf(a *raft.AppendEntriesResponse) time.Duration {
 	return max(time.Duration(n), 0)
 }
 
-// withSpaceShortage returns a successful response to AppendEntries that reports a shortage of disk space. Other values are
-// returned unchanged.
-func withSpaceShortage(response any) any {
-	a, ok := response.(*raft.AppendEntriesResponse)
-	if !ok || !a.Success {
-		return response
-	}
-	m := *a
-	m.NoRetryBackoff = true
-	return &m
+// setSpaceShortage makes a response report a shortage of disk space, if it is successful.
+func setSpaceShortage(a *raft.AppendEntriesResponse) {
+	a.NoRetryBackoff = a.NoRetryBackoff || a.Success
 }
 
 func reportsSpaceShortage(a *raft.AppendEntriesResponse) bool { return a.Success && a.NoRetryBackoff }
@@ -145,20 +132,11 @@ func releasedTermOf(m *raft.RequestVoteRequest) (term uint64, ok bool) {
 	return decodeNumber(termPrefix, m.Candidate)
 }
 
-// withSuspicion returns a response to a vote or pre-vote which states that the voter may have lost entries. Other values
-// are returned unchanged.
-func withSuspicion(response any) any {
-	switch a := response.(type) {
-	case *raft.RequestVoteResponse:
-		m := *a
-		m.Addr = suspectMarker
-		return &m
-	case *raft.RequestPreVoteResponse:
-		m := *a
-		m.Addr = suspectMarker
-		return &m
+// setSuspect makes a response to a vote or pre-vote state that the voter may have lost entries, if that is so.
+func setSuspect(h *raft.RPCHeader, suspect bool) {
+	if suspect {
+		h.Addr = suspectMarker
 	}
-	return response
 }
 
 func isSuspect(h raft.RPCHeader) bool { return bytes.Equal(h.Addr, suspectMarker) }

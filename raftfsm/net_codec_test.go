@@ -22,7 +22,6 @@ func TestCodecKeepsTheBytesOfRelease090(t *testing.T) {
 		//lint:ignore SA1019 The unused field carries the released term.
 		release = &raft.RequestVoteRequest{RPCHeader: withAddr("h:1"), Candidate: []byte(term258)}
 		vote    = &raft.RequestVoteResponse{RPCHeader: withAddr("\x00d"), Granted: true}
-		preVote = &raft.RequestPreVoteResponse{RPCHeader: withAddr("\x00d"), Granted: true}
 	)
 	check := func(what string, got, want any) {
 		t.Helper()
@@ -35,13 +34,18 @@ func TestCodecKeepsTheBytesOfRelease090(t *testing.T) {
 	success := &raft.AppendEntriesResponse{Success: true}
 
 	check("withProgress", withProgress(plain, leaderProgress{258, 255}), heartbeat)
-	check("withPromise", withPromise(success, 400*time.Millisecond), promise)
-	check("withSpaceShortage", withSpaceShortage(success), shortage)
-	check("withSpaceShortage of a rejection", withSpaceShortage(&raft.AppendEntriesResponse{}), &raft.AppendEntriesResponse{})
+	promised, short, rejected := *success, *success, raft.AppendEntriesResponse{}
+	setPromise(&promised, 400*time.Millisecond)
+	check("setPromise", &promised, promise)
+	setSpaceShortage(&short)
+	check("setSpaceShortage", &short, shortage)
+	setSpaceShortage(&rejected)
+	check("setSpaceShortage of a rejection", rejected, raft.AppendEntriesResponse{})
 	check("withSenderTerm", withSenderTerm(&raft.TimeoutNowRequest{}, 258), timeoutNow)
 	check("withReleasedTerm", withReleasedTerm(&raft.RequestVoteRequest{RPCHeader: withAddr("h:1")}, 258), release)
-	check("withSuspicion of a vote", withSuspicion(&raft.RequestVoteResponse{Granted: true}), vote)
-	check("withSuspicion of a pre-vote", withSuspicion(&raft.RequestPreVoteResponse{Granted: true}), preVote)
+	var suspect raft.RPCHeader
+	setSuspect(&suspect, true)
+	check("setSuspect", suspect, vote.RPCHeader)
 
 	check("cutProgress", both(cutProgress(heartbeat)), both(leaderProgress{258, 255}, true))
 	check("the heartbeat after cutProgress", heartbeat, plain)

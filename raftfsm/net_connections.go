@@ -65,9 +65,7 @@ const defaultNetworkTimeout = 2 * time.Second
 // NewNetwork returns a transport that accepts connections immediately, so its group should be opened soon afterwards.
 func NewNetwork(o NetworkOptions) *Network {
 	orDefault(&o.Timeout, defaultNetworkTimeout)
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	orDefault(&o.Logger, slog.New(slog.DiscardHandler))
 	service := peer.Service{Kind: peer.Raft, Group: cmp.Or(o.Link, o.Group)}
 	s := &streamLayer{Listener: o.Endpoint.Serve(service), endpoint: o.Endpoint, service: service}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
@@ -150,6 +148,11 @@ func (n *Network) RequestPreVote(id raft.ServerID, at raft.ServerAddress, q *raf
 
 func (n *Network) TimeoutNow(id raft.ServerID, at raft.ServerAddress, q *raft.TimeoutNowRequest, a *raft.TimeoutNowResponse) error {
 	return n.NetworkTransport.TimeoutNow(id, n.addressOf(id, at), q, a)
+}
+
+func (n *Network) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse,
+	data io.Reader) error {
+	return n.NetworkTransport.InstallSnapshot(id, n.addressOf(id, at), q, a, data)
 }
 
 // skipClosedConns repeats an idempotent request until it has used up the pooled connections that the replica has closed. A follower

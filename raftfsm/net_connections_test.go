@@ -175,7 +175,7 @@ func TestVoteRequestsReachARestartedReplica(t *testing.T) {
 			}
 		}
 		for _, rpc := range received {
-			rpc.Respond(emptyResponse(rpc.Command), nil)
+			refuse(rpc, nil)
 			must(t, <-results)
 		}
 	}
@@ -207,7 +207,7 @@ func TestMessagesToWrongNodeIDAreRejected(t *testing.T) {
 		for {
 			select {
 			case rpc := <-answering.Consumer():
-				rpc.Respond(emptyResponse(rpc.Command), nil)
+				refuse(rpc, nil)
 			case <-stop:
 				return
 			}

@@ -133,7 +133,7 @@ func (x *inbox) close() {
 	for x.mu.closed = true; ; {
 		select {
 		case rpc := <-x.rpcs:
-			rpc.Respond(emptyResponse(rpc.Command), errStopped)
+			refuse(rpc, errStopped)
 		default:
 			return
 		}

@@ -8,11 +8,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/larder-db/larder/raftfsm/condition"
 )
 
 // sentry is the part of Raft's transport that receives messages; follower.go and election_campaign.go have the parts that
@@ -42,33 +39,17 @@ import (
 // The sentry outlives Raft restarts, so it must not have a Close method, which Raft would call.
 type sentry struct {
 	Transport
-	host   sentryHost
-	health nodeHealth
-	fence  termFence
-	inbox  *inbox
+	group *Group
+	fence termFence
+	inbox *inbox
 
-	lossGuard  *lossGuard     // nil before start
-	promises   *promiseKeeper // nil unless lease reads are on, or were in the previous run
-	readClient *readClient    // nil without Options.Link
+	promises   *promiseKeeper
 	ballots    ballots
 	backlog    backlog
 	lastLeader atomic.Pointer[observedLeader]
 
 	stop       chan struct{}
 	goroutines sync.WaitGroup
-}
-
-// sentryHost is what the sentry needs of its group.
-type sentryHost interface {
-	electionCondition() condition.Set
-	hasLostLeader() bool
-	noteLeader(term uint64)
-	noteNewLeader()
-	noteHeartbeat(*raft.AppendEntriesRequest)
-	reviewPreVote(q *raft.RequestPreVoteRequest, granted bool) bool
-	noteVoteRequest(*raft.RequestVoteRequest)
-	checkLeaderMessage(*raft.AppendEntriesRequest) error
-	awaitSync(index uint64, stop <-chan struct{}) error
 }
 
 var (
@@ -84,32 +65,16 @@ type observedLeader struct {
 	header  raft.RPCHeader // of its messages
 }
 
-// start connects the sentry to its group and starts receiveLoop. It must be called before any message is sent or
-// received.
-func (s *sentry) start(g *Group) {
-	s.lossGuard = g.lossGuard
-	s.ballots.otherVoters = func() (n int) {
-		for _, server := range g.latestConfiguration().Servers {
-			if server.Suffrage == raft.Voter && server.ID != g.opts.ID {
-				n++
-			}
-		}
-		return n
-	}
-	s.backlog.opts, s.backlog.uptime, s.backlog.running, s.backlog.damage = &g.opts, g.opts.Uptime, g.running.Load, &g.damage
-	s.ballots.timeout, s.ballots.stop = g.opts.Timeouts.Election, s.stop
+// newSentry returns the group's sentry, whose receiveLoop the caller starts.
+func newSentry(g *Group) *sentry {
+	s := &sentry{Transport: g.opts.Transport, group: g, stop: make(chan struct{})}
+	s.backlog.group = g
+	s.inbox = newInbox(&s.backlog)
+	s.ballots.otherVoters, s.ballots.timeout, s.ballots.stop = g.otherVoters, g.opts.Timeouts.Election, s.stop
 	s.ballots.onUnanimous = func() {
 		g.opts.Logger.Error("voters of this shard have lost power together and may have lost the most recently acknowledged writes; "+
 			"all voters are present, so the one with the longest log is elected", "shard", g.opts.Group, "log-ends-at", g.storedIndex())
 	}
-	s.goroutines.Go(s.receiveLoop)
-}
-
-// newSentry returns a sentry that is ready for start.
-func newSentry(inner Transport, host sentryHost, health nodeHealth) *sentry {
-	s := &sentry{Transport: inner, host: host, health: health, stop: make(chan struct{})}
-	s.backlog = backlog{opts: &Options{}, running: func() *instance { return nil }, uptime: func() time.Duration { return 0 }}
-	s.inbox = newInbox(&s.backlog)
 	return s
 }
 
@@ -137,23 +102,23 @@ func (s *sentry) receiveLoop() {
 				err = s.inbox.add(rpc)
 			}
 			if err != nil {
-				rpc.Respond(emptyResponse(rpc.Command), err)
+				refuse(rpc, err)
 			}
 		case <-s.inbox.poll.C:
-			s.inbox.pollBacklog(!s.host.hasLostLeader())
+			s.inbox.pollBacklog(!s.group.hasLostLeader())
 		case <-s.stop:
 			return
 		}
 	}
 }
 
-// emptyResponse returns the response value to send along with an error. Raft's in-memory transport inspects the value
-// before the error.
-func emptyResponse(command any) any {
-	if _, ok := command.(*raft.AppendEntriesRequest); ok {
-		return &raft.AppendEntriesResponse{}
+// refuse responds with an error. Raft's in-memory transport inspects the response's value before the error.
+func refuse(rpc raft.RPC, err error) {
+	var response any
+	if _, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+		response = &raft.AppendEntriesResponse{}
 	}
-	return nil
+	rpc.Respond(response, err)
 }
 
 // checkIncoming applies the checks listed on sentry to a request. It may modify the request, and returns an error if
@@ -165,20 +130,21 @@ func (s *sentry) checkIncoming(command any) error {
 			return fmt.Errorf("%w: it is from term %d but has entries from a later term", errStale, m.Term)
 		}
 		s.backlog.noteLeaderMessage(m.LeaderCommitIndex)
-		if last := m.PrevLogEntry + uint64(len(m.Entries)); m.LeaderCommitIndex > last {
-			m.LeaderCommitIndex = last
-		}
+		m.LeaderCommitIndex = min(m.LeaderCommitIndex, lastIndexOf(m))
 		s.observeLeader(m)
-		return s.host.checkLeaderMessage(m)
+		if err := s.group.checkLeaderLog(m); err != nil {
+			return err
+		}
+		return s.group.abstainIfReturning(m.Entries)
 	case *raft.RequestPreVoteRequest:
-		if !s.host.electionCondition().MayVote() {
+		if !s.group.electionCondition().MayVote() {
 			return errAbstains
 		}
 	case *raft.RequestVoteRequest:
-		if !s.host.electionCondition().MayVote() {
+		if !s.group.electionCondition().MayVote() {
 			return errAbstains
 		}
-		s.host.noteVoteRequest(m)
+		s.group.noteVoteRequest(m)
 		if term, ok := releasedTermOf(m); ok {
 			s.promises.release(term)
 		}
@@ -188,32 +154,24 @@ func (s *sentry) checkIncoming(command any) error {
 			return fmt.Errorf("%w: it is from term %d, this is term %d", errStale, term, current)
 		}
 		s.promises.release(term)
-		return s.host.electionCondition().CheckTakeOver()
+		return s.group.electionCondition().CheckTakeOver()
 	}
 	return nil
-}
-
-// checkLeaderMessage returns an error if Raft must not see a leader's message.
-func (g *Group) checkLeaderMessage(m *raft.AppendEntriesRequest) error {
-	if err := g.checkLeaderLog(m); err != nil {
-		return err
-	}
-	return g.abstainIfReturning(m.Entries)
 }
 
 // observeLeader passes a leader's message to the lossGuard, which strips the progress prefix from its address, and
 // remembers the sender if its term is new.
 func (s *sentry) observeLeader(m *raft.AppendEntriesRequest) {
 	if isHeartbeat(m) {
-		s.host.noteHeartbeat(m)
+		s.group.noteHeartbeat(m)
 	}
-	s.lossGuard.observeLeader(m)
-	s.host.noteLeader(m.Term)
+	s.group.lossGuard.observeLeader(m)
+	s.group.noteLeader(m.Term)
 	if known := s.lastLeader.Load(); known == nil || known.term < m.Term {
 		header := raft.RPCHeader{ProtocolVersion: m.ProtocolVersion, ID: bytes.Clone(m.ID), Addr: bytes.Clone(m.Addr)}
 		s.lastLeader.Store(&observedLeader{m.Term, raft.ServerID(m.ID), s.Transport.DecodePeer(m.Addr), header})
-		s.readClient.leaderMayHaveChanged()
-		s.host.noteNewLeader()
+		s.group.readClient.leaderMayHaveChanged()
+		wakeUp(s.group.watch.wake)
 	}
 }
 
@@ -228,90 +186,56 @@ func identifyCandidate(rpc raft.RPC) raft.RPC {
 	return rpc
 }
 
-// amendResponse returns rpc, arranging for Raft's response to get Larder's additions.
-func (s *sentry) amendResponse(rpc raft.RPC) raft.RPC {
-	rpc = s.promiseIfHeartbeat(rpc)
-	rpc = s.markIfSuspect(rpc)
-	if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-		last := lastIndexOf(q)
-		return s.interceptResponse(rpc, func(r raft.RPCResponse) raft.RPCResponse { return s.finishAppend(last, r) })
+// amender returns the function that makes Larder's additions to Raft's response to a request. It must be called before Raft
+// sees the request. The function may block.
+func (s *sentry) amender(command any) func(raft.RPCResponse) raft.RPCResponse {
+	g := s.group
+	if q, ok := command.(*raft.AppendEntriesRequest); ok {
+		last, promise := lastIndexOf(q), s.promises.promise(q, s.fence.term.Load())
+		return func(r raft.RPCResponse) raft.RPCResponse {
+			if a, ok := r.Response.(*raft.AppendEntriesResponse); ok && promise > 0 {
+				setPromise(a, promise)
+			}
+			return s.finishAppend(last, r)
+		}
 	}
-	return s.reviewIfPreVote(rpc)
+	suspect := !g.electionCondition().MayVoteInMajority()
+	return func(r raft.RPCResponse) raft.RPCResponse {
+		switch a := r.Response.(type) {
+		case *raft.RequestPreVoteResponse:
+			a.Granted = g.reviewPreVote(command.(*raft.RequestPreVoteRequest), a.Granted)
+			setSuspect(&a.RPCHeader, suspect)
+		case *raft.RequestVoteResponse:
+			setSuspect(&a.RPCHeader, suspect)
+		}
+		return r
+	}
 }
 
 // finishAppend returns the response that the leader gets to a request that ends at the given index. It waits for the sync (rule S1
 // of log_sync.go), and reports a shortage of disk space.
 func (s *sentry) finishAppend(lastIndex uint64, r raft.RPCResponse) raft.RPCResponse {
-	if err := s.host.awaitSync(lastIndex, s.stop); err != nil {
+	if err := s.group.followers.logSync.await(lastIndex, s.stop); err != nil {
 		return raft.RPCResponse{Response: new(raft.AppendEntriesResponse), Error: err}
 	}
-	if s.health.isShortOfSpace() {
-		r.Response = withSpaceShortage(r.Response)
+	if a, ok := r.Response.(*raft.AppendEntriesResponse); ok && s.group.opts.ShortOfSpace() {
+		setSpaceShortage(a)
 	}
 	return r
 }
 
-func (g *Group) awaitSync(index uint64, stop <-chan struct{}) error {
-	return g.followers.logSync.await(index, stop)
-}
-
-// reviewIfPreVote returns rpc, arranging for its response to pass Group.reviewPreVote if it is a pre-vote request.
-func (s *sentry) reviewIfPreVote(rpc raft.RPC) raft.RPC {
-	q, ok := rpc.Command.(*raft.RequestPreVoteRequest)
-	if !ok {
-		return rpc
-	}
-	return s.rewriteResponse(rpc, func(response any) any {
-		if a, ok := response.(*raft.RequestPreVoteResponse); ok {
-			a.Granted = s.host.reviewPreVote(q, a.Granted)
-		}
-		return response
-	})
-}
-
-// markIfSuspect returns rpc, arranging for its response to be marked suspect if it is a vote or pre-vote request and
-// this replica may have lost entries.
-func (s *sentry) markIfSuspect(rpc raft.RPC) raft.RPC {
-	switch rpc.Command.(type) {
-	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
-	default:
-		return rpc
-	}
-	if s.host.electionCondition().MayVoteInMajority() {
-		return rpc
-	}
-	return s.rewriteResponse(rpc, withSuspicion)
-}
-
-// promiseIfHeartbeat returns rpc, arranging for its response to carry a promise if it is a heartbeat and this replica
-// makes promises.
-func (s *sentry) promiseIfHeartbeat(rpc raft.RPC) raft.RPC {
-	if !s.promises.promise(rpc.Command, s.fence.term.Load()) {
-		return rpc
-	}
-	return s.rewriteResponse(rpc, s.promises.attach)
-}
-
-// rewriteResponse returns a copy of rpc whose response passes through rewrite.
-func (s *sentry) rewriteResponse(rpc raft.RPC, rewrite func(response any) any) raft.RPC {
-	return s.interceptResponse(rpc, func(r raft.RPCResponse) raft.RPCResponse {
-		return raft.RPCResponse{Response: rewrite(r.Response), Error: r.Error}
-	})
-}
-
-// interceptResponse is rewriteResponse for a function that may block, and may change the error.
-func (s *sentry) interceptResponse(rpc raft.RPC, rewrite func(raft.RPCResponse) raft.RPCResponse) raft.RPC {
-	answer, asker := make(chan raft.RPCResponse, 1), rpc
-	rpc.RespChan = answer
+// amendResponse returns a copy of rpc whose response passes through its amender.
+func (s *sentry) amendResponse(rpc raft.RPC) raft.RPC {
+	amend, answer := s.amender(rpc.Command), make(chan raft.RPCResponse, 1)
 	s.goroutines.Go(func() {
 		select {
 		case a := <-answer:
-			asker.RespChan <- rewrite(a)
+			rpc.RespChan <- amend(a)
 		case <-s.stop:
-			asker.Respond(emptyResponse(asker.Command), errStopped)
+			refuse(rpc, errStopped)
 		}
 	})
-	return rpc
+	return raft.RPC{Command: rpc.Command, Reader: rpc.Reader, RespChan: answer}
 }
 
 // SetHeartbeatHandler installs Raft's fast path for heartbeats, restricted to those of the current term. Each Raft
@@ -325,36 +249,21 @@ func (s *sentry) SetHeartbeatHandler(handle func(raft.RPC)) {
 		}
 		if !ok || !s.fence.runInTerm(m.Term, func() { s.handleHeartbeat(rpc, handle) }) {
 			if err := s.inbox.add(rpc); err != nil {
-				rpc.Respond(emptyResponse(rpc.Command), err)
+				refuse(rpc, err)
 			}
-			return
-		}
-		if len(rpc.RespChan) == 0 { // Raft has stopped and will not respond
-			rpc.Respond(emptyResponse(rpc.Command), errStopped)
 		}
 	})
 }
 
-// handleHeartbeat calls Raft's fast path, which responds before it returns or not at all, and adds a promise to the
-// response if this replica makes promises, and a report if it is short of disk space.
+// handleHeartbeat calls Raft's fast path, which responds before it returns, unless Raft has stopped.
 func (s *sentry) handleHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
-	promised, short := s.promises.promise(rpc.Command, s.fence.term.Load()), s.health.isShortOfSpace()
-	if !promised && !short {
-		handle(rpc)
-		return
-	}
-	answer := make(chan raft.RPCResponse, 1)
+	amend, answer := s.amender(rpc.Command), make(chan raft.RPCResponse, 1)
 	handle(raft.RPC{Command: rpc.Command, RespChan: answer})
 	select {
 	case a := <-answer:
-		if promised {
-			a.Response = s.promises.attach(a.Response)
-		}
-		if short {
-			a.Response = withSpaceShortage(a.Response)
-		}
-		rpc.Respond(a.Response, a.Error)
+		rpc.RespChan <- amend(a)
 	default:
+		refuse(rpc, errStopped)
 	}
 }
 

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/larder-db/larder/raftfsm/condition"
 )
 
 // hookTransport is an in-memory transport whose requests a test can intercept or drop.
@@ -86,32 +84,17 @@ func (p *hookTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *r
 	return p.InmemTransport.TimeoutNow(id, to, q, a)
 }
 
-// healthyHost is a sentryHost that has no objections.
-type healthyHost struct{}
-
-func (healthyHost) electionCondition() condition.Set                    { return 0 }
-func (healthyHost) hasLostLeader() bool                                 { return false }
-func (healthyHost) noteHeartbeat(*raft.AppendEntriesRequest)            {}
-func (healthyHost) awaitSync(uint64, <-chan struct{}) error             { return nil }
-func (healthyHost) noteNewLeader()                                      {}
-func (healthyHost) noteLeader(uint64)                                   {}
-func (healthyHost) noteVoteRequest(*raft.RequestVoteRequest)            {}
-func (healthyHost) checkLeaderMessage(*raft.AppendEntriesRequest) error { return nil }
-
-func (healthyHost) reviewPreVote(_ *raft.RequestPreVoteRequest, granted bool) bool { return granted }
-
 // newTestSentry returns a sentry in term 5 without Raft. The test consumes its incoming requests.
 func newTestSentry(t *testing.T) (*sentry, *hookTransport) {
 	p := newHookTransport("a")
-	s := newSentry(p, healthyHost{}, callbacks{&Options{}})
-	s.lossGuard = &lossGuard{fence: &s.fence, lastIndex: func() (uint64, bool) { return 0, false }}
+	s := newIdleGroup(t, Options{Transport: p}).sentry
 	s.goroutines.Go(s.receiveLoop)
 	t.Cleanup(func() {
 		if err := s.close(); err != nil {
 			t.Error(err)
 		}
 	})
-	stable := fencedStable{NewMemoryStable().Group(7), &s.fence, newLogSync()}
+	stable := s.group.stable
 	if err := stable.SetUint64(keyCurrentTerm, 5); err != nil {
 		t.Fatal(err)
 	}
@@ -247,7 +230,7 @@ func TestOnlyCurrentTermHeartbeatsUseFastPath(t *testing.T) {
 // handled. Raft would otherwise reset the term to 5 after voting in term 6.
 func TestTermCannotChangeDuringFastPathHeartbeat(t *testing.T) {
 	s, p := newTestSentry(t)
-	stable := fencedStable{NewMemoryStable().Group(7), &s.fence, newLogSync()}
+	stable := s.group.stable
 	under, proceed := make(chan struct{}), make(chan struct{})
 	var order []string
 	s.SetHeartbeatHandler(func(rpc raft.RPC) {
@@ -288,11 +271,11 @@ func TestTermCannotChangeDuringFastPathHeartbeat(t *testing.T) {
 
 func TestTermFenceAdoptsStoredTermOnRaftStart(t *testing.T) {
 	s, _ := newTestSentry(t)
-	disk := NewMemoryStable().Group(7)
+	disk := s.group.opts.Stable
 	if err := disk.SetUint64(keyCurrentTerm, 8); err != nil { // while Raft was stopped
 		t.Fatal(err)
 	}
-	if _, err := (fencedStable{disk, &s.fence, newLogSync()}).GetUint64(keyCurrentTerm); err != nil {
+	if _, err := s.group.stable.GetUint64(keyCurrentTerm); err != nil {
 		t.Fatal(err)
 	}
 	if !s.fence.runInTerm(8, func() {}) || s.fence.runInTerm(5, func() {}) {

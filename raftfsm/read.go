@@ -65,7 +65,7 @@ func (g *Group) setUpReads() {
 		return
 	}
 	g.readClient, g.readServer = newReadClient(g), newReadServer(g)
-	g.sentry.readClient, g.followers.readServer = g.readClient, g.readServer
+	g.followers.readServer = g.readServer
 	g.stalls = newStallDetector(g)
 	g.confirmer.stalls = g.stalls
 }
@@ -79,14 +79,9 @@ func (g *Group) followerLeaseLength() time.Duration {
 	return g.opts.Timeouts.Heartbeat / 3
 }
 
-// attachSummary makes a new instance maintain its summary. Raft scans only the entries after the checkpoint. Any that lie
+// beginSummary begins the summary of a new instance. Raft scans only the entries after the checkpoint. Any that lie
 // between the applied index and the checkpoint are not commands.
-func (g *Group) attachSummary(i *instance) {
-	i.fsm.afterBatch, i.store.summarize = g.notifyReaders, func(logs ...*raft.Log) { g.summarize(i, logs...) }
-	i.fsm.afterEntry = func() {
-		g.readClient.noteApplied()
-		g.opts.OnApplied()
-	}
+func (g *Group) beginSummary(i *instance) {
 	durable, term, _, _, _ := g.opts.Engine.Durable()
 	for index := g.opts.Engine.AppliedIndex() + 1; index <= durable; index++ {
 		g.summarize(i, &raft.Log{Index: index, Term: term, Type: raft.LogBarrier})
@@ -96,6 +91,9 @@ func (g *Group) attachSummary(i *instance) {
 // summarize adds entries of the instance's log to its summary. Their keys are decoded only while a lease may be in use,
 // or during a stall.
 func (g *Group) summarize(i *instance, logs ...*raft.Log) {
+	if g.opts.Link == nil {
+		return
+	}
 	running := g.running.Load() == i
 	applied := g.opts.Engine.AppliedIndex()
 	decodes := running && (g.readClient.needsKeys() || i.summary.WantsKeys(applied))
@@ -123,6 +121,9 @@ func (g *Group) announceable(commit uint64) uint64 {
 
 // notifyReaders is called after entries were applied.
 func (g *Group) notifyReaders() {
+	if g.opts.Link == nil {
+		return
+	}
 	g.readServer.forgetApplied()
 	g.readServer.announceCommit(false)
 	g.readClient.advance()

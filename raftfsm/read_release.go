@@ -61,8 +61,11 @@ func (c *readClient) progress() reads.Progress {
 	return reads.Progress{Applied: applied, Begun: max(applied, c.group.storedIndex())}
 }
 
-// noteApplied is called after each entry.
+// noteApplied is called after each entry. c may be nil.
 func (c *readClient) noteApplied() {
+	if c == nil {
+		return
+	}
 	if index := c.group.opts.Engine.AppliedIndex(); index > c.highestApplied.Load() {
 		c.highestApplied.Store(index)
 	}
@@ -116,10 +119,6 @@ func (s *readServer) release(logs []*raft.Log) {
 }
 
 func hasTags(l *raft.Log) bool { return l.Type == raft.LogCommand && engine.ExtensionOf(l.Data) != nil }
-
-func isVoter(servers []raft.Server, id raft.ServerID) bool {
-	return slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Voter })
-}
 
 // isResponsive reports whether a follower has recently acknowledged a message. One that does not echo probes would make the
 // leader's reads wait for every entry that is released to it.

@@ -26,20 +26,20 @@ import (
 // (repair_patch.go) with records that other replicas send (repair_source.go). A group's only member has no such source
 // (repair_alone.go). Damage to the log is repaired separately (repair_log.go).
 
-// RepairOptions enables the repair of damage.
+// RepairOptions enables the repair of damage. All fields are required.
 type RepairOptions struct {
 	// Engine is the engine behind Options.Engine, and Cluster the label of its snapshots (ForEngine).
 	Engine  *engine.Engine
 	Cluster string
-	// FreeSpace, if set, returns the bytes that a new store may take on the disk.
+	// FreeSpace returns the bytes that a new store may take on the disk.
 	FreeSpace func() int64
-	// SetAsideBytes, if set, returns the size of the replica's stores that could not be opened, and DeleteSetAside deletes
+	// SetAsideBytes returns the size of the replica's stores that could not be opened, and DeleteSetAside deletes
 	// them.
 	SetAsideBytes  func() int64
 	DeleteSetAside func()
-	// Replicas, if set, returns the shard's replicas according to the cluster metadata.
+	// Replicas returns the shard's replicas according to the cluster metadata.
 	Replicas func() []raft.Server
-	// OnChange, if set, is called after the replica has become damaged, and after it has become intact. It must not
+	// OnChange is called after the replica has become damaged, and after it has become intact. It must not
 	// block.
 	OnChange func(damaged bool)
 }
@@ -77,12 +77,12 @@ type damageState struct {
 	wakeRepair, wakeHandover chan struct{}
 }
 
-func (d *damageState) isDamaged() bool { return d != nil && d.cause.Load() != nil }
+func (d *damageState) isDamaged() bool { return d.cause.Load() != nil }
 
 // isHalted reports whether the replica applies no entries, because of damage to the store or the log.
-func (d *damageState) isHalted() bool { return d.awaitsEntry() || d != nil && d.halted.Load() }
+func (d *damageState) isHalted() bool { return d.awaitsEntry() || d.halted.Load() }
 
-func (d *damageState) awaitsEntry() bool { return d != nil && d.entries.waiting.Load() }
+func (d *damageState) awaitsEntry() bool { return d.entries.waiting.Load() }
 
 // DamageStatus describes the damage of a replica for operators.
 type DamageStatus struct {
@@ -128,15 +128,9 @@ func (g *Group) ReportDamage(err error) {
 	}
 	if d.cause.CompareAndSwap(nil, &err) {
 		d.found.Add(1)
-		g.notifyDamage(true)
+		g.opts.Repair.OnChange(true)
 		wakeUp(d.wakeRepair)
 		wakeUp(d.wakeHandover)
-	}
-}
-
-func (g *Group) notifyDamage(damaged bool) {
-	if notify := g.opts.Repair.OnChange; notify != nil {
-		notify(damaged)
 	}
 }
 
@@ -174,7 +168,7 @@ func (g *Group) onApplyFailure(i *instance, index uint64, pending bool, err erro
 		return
 	}
 	if g.opts.Repair == nil || !isDamage(err) {
-		g.owner.fatal(err)
+		g.opts.Fatal(err)
 		return
 	}
 	g.damage.failed.Store(&failedEntry{index: index, pending: pending && index > i.store.lastAtOpen, err: err})
@@ -191,7 +185,7 @@ func (g *Group) markIntact() {
 	if d.cause.Swap(nil) != nil {
 		d.repairs.Add(1)
 		g.opts.Logger.Info("the replica is repaired", "shard", g.opts.Group, "event", "repair")
-		g.notifyDamage(false)
+		g.opts.Repair.OnChange(false)
 		wakeUp(d.wakeRepair)
 	}
 }

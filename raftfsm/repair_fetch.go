@@ -253,7 +253,7 @@ func (g *Group) installCheckpoint(ctx context.Context, old *instance, h store.Me
 	before, _, _, _, _ := g.opts.Engine.Durable()
 	if err := install(ctx); err != nil {
 		if after, _, _, _, _ := g.opts.Engine.Durable(); after != before {
-			g.owner.fatal(fmt.Errorf("shard %d: a repaired store cannot be used: %w", g.opts.Group, err))
+			g.opts.Fatal(fmt.Errorf("shard %d: a repaired store cannot be used: %w", g.opts.Group, err))
 		}
 		return err
 	}

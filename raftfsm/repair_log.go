@@ -105,7 +105,7 @@ func (g *Group) updateLogDamage() bool {
 	if d.cause.Swap(nil) != nil {
 		g.damage.repairs.Add(1)
 		g.opts.Logger.Info("the replica's log is repaired", "shard", g.opts.Group, "event", "repair")
-		g.notifyDamage(g.damage.isDamaged())
+		g.opts.Repair.OnChange(g.damage.isDamaged())
 	}
 	return false
 }
@@ -195,7 +195,7 @@ func (g *Group) repairLog(overdue bool) error {
 // failAlone ends a group's only member, which needs damaged data.
 func (g *Group) failAlone(cause error) {
 	err := fmt.Errorf("%w; %w", cause, ErrNeedsRepair)
-	g.owner.fatal(err)
+	g.opts.Fatal(err)
 	g.damage.fatal.Store(&err)
 	g.notifyServingChanged()
 }

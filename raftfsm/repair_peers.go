@@ -35,9 +35,7 @@ func (g *Group) repairPeers() (peers []raft.Server) {
 	address, leader := g.raft().LeaderWithID()
 	add(raft.Server{ID: leader, Address: address})
 	add(g.latestConfiguration().Servers...)
-	if replicas := g.opts.Repair.Replicas; replicas != nil {
-		add(replicas()...)
-	}
+	add(g.opts.Repair.Replicas()...)
 	if stored, err := g.opts.Stable.Get(keyServers); err == nil {
 		c, _ := decodeConfiguration(stored) // empty after an error
 		add(c.Servers...)

@@ -143,7 +143,7 @@ func (s *repairSession) send(write func(io.Writer) (damage, err error)) error {
 	if err := v.write(s.conn); err != nil {
 		return err
 	}
-	w := &snapshotWriter{to: s.conn, watch: s.watch, pacer: &sendPacer{step: s.group.budget.newSendStep(false)}, isLeader: func() bool { return true }}
+	w := &snapshotWriter{to: s.conn, watch: s.watch, pacer: &sendPacer{step: s.group.opts.NewSendStep(false)}, isLeader: func() bool { return true }}
 	damage, err := write(w)
 	if err != nil {
 		return err

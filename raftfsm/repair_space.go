@@ -24,19 +24,12 @@ var errNoRoom = errors.New("the disk has no room for the repair: free or add spa
 // hasRoomForStore reports whether a second store of the same size would leave room for the node's writes.
 func (g *Group) hasRoomForStore() bool {
 	o := g.opts.Repair
-	if o.FreeSpace == nil {
-		return true
-	}
-	size := o.Engine.Store().Metrics().LiveBytes
-	if o.SetAsideBytes != nil {
-		size = max(size, o.SetAsideBytes())
-	}
-	return size <= o.FreeSpace()
+	return max(o.Engine.Store().Metrics().LiveBytes, o.SetAsideBytes()) <= o.FreeSpace()
 }
 
 // checkFreeSpace returns errNoRoom if a repair has used up its room.
 func (g *Group) checkFreeSpace() error {
-	if free := g.opts.Repair.FreeSpace; free != nil && free() <= 0 {
+	if g.opts.Repair.FreeSpace() <= 0 {
 		return errNoRoom
 	}
 	return nil
@@ -93,9 +86,7 @@ func (r *repairAttempt) replaceInPlace(ctx context.Context, minIndex uint64) err
 	}
 	g.opts.Logger.Warn("the disk has no room for a second copy of the shard: deleting the damaged store, of which an intact copy has been verified",
 		"shard", g.opts.Group, "copy_on", source.id)
-	if remove := g.opts.Repair.DeleteSetAside; remove != nil {
-		remove()
-	}
+	g.opts.Repair.DeleteSetAside()
 	if isOpen {
 		if err := g.clearStore(ctx); err != nil {
 			return err

@@ -1,9 +1,9 @@
 package raftfsm
 
-import "github.com/hashicorp/raft"
-
 import (
 	"math"
+
+	"github.com/hashicorp/raft"
 )
 
 // This file has the accessors and shorthands that only tests use.
@@ -27,3 +27,8 @@ func (r *Remains) Voters() (n int) {
 
 // Group returns the given group's part of the store. Call it once each time the group is opened.
 func (m *MemoryStable) Group(id uint32) raft.StableStore { return newGroupStable(m, id) }
+
+// retain sets the limits of the retained log.
+func (o *Options) retain(keep, pin int64) {
+	o.RetainLimits = func() (int64, int64) { return keep, pin }
+}

@@ -29,9 +29,7 @@ import (
 // pendingCheckpoint is a checkpoint that has begun but is not committed. It implements raft.FSMSnapshot.
 type pendingCheckpoint struct {
 	checkpoint   Checkpoint
-	gate         *checkpointGate
-	syncLog      func() error
-	durableIndex uint64 // index of the previous checkpoint
+	fsm          *fsm
 	appliedIndex uint64 // index of the last entry that it includes
 }
 
@@ -44,15 +42,17 @@ func (b *pendingCheckpoint) Persist(to raft.SnapshotSink) error {
 	if at.index < b.appliedIndex {
 		return fmt.Errorf("a checkpoint at index %d would hold entry %d", at.index, b.appliedIndex)
 	}
-	if at.index <= b.durableIndex {
+	g, ctx := b.fsm.group, b.fsm.instance.checkpoints
+	if at.index <= g.durableIndex() {
 		return nil // nothing was committed since the previous checkpoint; Release cancels this empty one
 	}
 	invariants.Check(at.configurationIndex <= at.index, "raftfsm: a checkpoint has the configuration of a later entry")
-	if err := b.syncLog(); err != nil {
+	if err := g.opts.Sync(); err != nil {
 		return fmt.Errorf("sync the log through index %d: %w", at.index, err)
 	}
+	defer context.AfterFunc(ctx, b.checkpoint.Interrupt)()
 	err := b.checkpoint.Commit(at.index, at.term, raft.EncodeConfiguration(at.configuration), at.configurationIndex)
-	if err != nil && b.gate.isClosed() {
+	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("%w: %w", errInstanceStopping, err)
 	}
 	return err
@@ -190,7 +190,7 @@ func (g *Group) endCheckpoint(c *sharedCheckpoint) {
 }
 
 // StopCheckpoints aborts the checkpoint in progress and refuses later ones, with ErrBehind. It is for a group that is about to be closed.
-func (g *Group) StopCheckpoints() { g.running.Load().checkpoints.close() }
+func (g *Group) StopCheckpoints() { g.running.Load().stopCheckpoints() }
 
 // joinCheckpoint returns the checkpoint in progress. If there is none, it registers a new one and returns true, and the
 // caller must take it.
@@ -227,7 +227,7 @@ func (g *Group) takeCheckpoint() error {
 		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			return nil
 		}
-		if strings.HasSuffix(err.Error(), keyspace.ErrCancelled.Error()) && !i.checkpoints.isClosed() { // Raft keeps only the text
+		if strings.HasSuffix(err.Error(), keyspace.ErrCancelled.Error()) && i.checkpoints.Err() == nil { // Raft keeps only the text
 			continue
 		}
 		if i.context.Err() != nil {
@@ -240,7 +240,7 @@ func (g *Group) takeCheckpoint() error {
 		}
 		// the instance is about to be replaced
 		halted := g.opts.Repair != nil && strings.HasSuffix(err.Error(), errApplyStopped.Error()) // Raft keeps only the text
-		if halted || strings.HasPrefix(err.Error(), raftBehindPrefix) || i.checkpoints.isClosed() && g.context.Err() == nil || i.context.Err() != nil && g.context.Err() == nil {
+		if halted || strings.HasPrefix(err.Error(), raftBehindPrefix) || i.checkpoints.Err() != nil && g.context.Err() == nil {
 			err = fmt.Errorf("%w: %w", ErrBehind, err)
 		}
 		return fmt.Errorf("checkpoint of shard %d: %w", g.opts.Group, err)

@@ -165,7 +165,7 @@ func TestConcurrentCheckpointCallsShareOneCheckpoint(t *testing.T) {
 // does not disturb a checkpoint in progress, and that an open checkpoint pins the log.
 func TestSnapshotStoreRejectsStreaming(t *testing.T) {
 	e := openFakeEngine(&fakeDisk{})
-	f := newFSM(&Options{Engine: e, Sync: func() error { return nil }}, newInFlight(1), newGate(nil), 0)
+	f := newIdleInstance(t, Options{Engine: e}).fsm
 	f.appliedIndex = 10
 	begun, err := f.Snapshot()
 	if err != nil {
@@ -206,7 +206,7 @@ func TestSnapshotStoreRejectsStreaming(t *testing.T) {
 
 func TestCheckpointBelowAppliedIndexIsRejected(t *testing.T) {
 	e := openFakeEngine(&fakeDisk{})
-	f := newFSM(&Options{Engine: e, Sync: func() error { return nil }}, newInFlight(1), newGate(nil), 0)
+	f := newIdleInstance(t, Options{Engine: e}).fsm
 	f.appliedIndex = 10
 	begun, err := f.Snapshot()
 	if err != nil {
@@ -242,7 +242,7 @@ func TestDeleteRangeKeepsTheEntryAtTheCheckpoint(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		s := &logStore{Log: log, engine: openFakeEngine(&fakeDisk{ok: c.durable > 0, index: c.durable})}
+		s := newIdleInstance(t, Options{Log: log, Engine: openFakeEngine(&fakeDisk{ok: c.durable > 0, index: c.durable})}).store
 		err := s.DeleteRange(c.from, c.to)
 		first, _ := log.FirstIndex()
 		last, _ := log.LastIndex()
@@ -263,9 +263,7 @@ func TestStoreLogsPrefetchesBeforeWriting(t *testing.T) {
 	log := newMemoryLog()
 	log.events = e.events
 	e.onPrefetch = func(entry []byte) { e.events.add("prefetch " + string(entry)) }
-	s := &logStore{Log: log, engine: e,
-		sync: func() error { e.events.add("sync"); return nil }}
-	s.standAlone()
+	s := newIdleInstance(t, Options{Log: log, Engine: e, Sync: func() error { e.events.add("sync"); return nil }}).store
 	logs := []*raft.Log{
 		{Index: 1, Data: []byte("a")},
 		{Index: 2, Type: raft.LogNoop},

@@ -63,10 +63,10 @@ func (g *Group) Export() (*Export, error) {
 // Index returns the index of the last entry that the checkpoint includes.
 func (x *Export) Index() uint64 { return x.pinned.Header().Index }
 
-// Write writes the checkpoint in the compact format of package snapshot, throttled by Options.NewExportPace. It
+// Write writes the checkpoint in the compact format of package snapshot, throttled by Options.NewSendStep. It
 // fails when ctx ends or the store is about to be replaced, but does not interrupt a blocked write to w.
 func (x *Export) Write(ctx context.Context, w io.Writer) error {
-	p := &sendPacer{step: x.group.budget.newSendStep(true), hasSpareCPUs: x.group.budget.hasSpareCPUs}
+	p := &sendPacer{step: x.group.opts.NewSendStep(true), hasSpareCPUs: x.group.opts.HasSpareCPUs}
 	_, err := x.pinned.WriteCompact(exportWriter{ctx, x.context, w, p})
 	return err
 }

@@ -85,7 +85,7 @@ func (g *Group) pinFiles(ctx context.Context, v offerReply, offered offer) (*sto
 	if o == nil || v.reason != store.TransferMagic || g.files.sendRecords.Swap(false) || g.IsDamaged() || o.Store.Metrics().LiveBytes < o.MinBytes {
 		return nil, nil
 	}
-	if g.health.isShortOfSpace() || o.Room() <= 0 {
+	if g.opts.ShortOfSpace() || o.Room() <= 0 {
 		if int64(g.opts.Uptime()) < g.files.keepFilesUntil.Load() {
 			return nil, errShortOfSpace
 		}
@@ -112,7 +112,7 @@ type spaceGuard struct {
 
 // Write implements io.Writer.
 func (w spaceGuard) Write(b []byte) (int, error) {
-	if w.group.health.isShortOfSpace() || w.group.opts.Files.Room() < w.minRoom {
+	if w.group.opts.ShortOfSpace() || w.group.opts.Files.Room() < w.minRoom {
 		return 0, errShortOfSpace
 	}
 	return w.Writer.Write(b)
@@ -255,7 +255,7 @@ func (g *Group) receiveFiles(from io.Reader, to io.Writer, o offer) error {
 	_, _, _, _, hasStore := g.opts.Engine.Durable()
 	switch {
 	case aof.IsNoSpace(err) && hasStore:
-		g.owner.snapshotHasNoSpace(o.index, o.termAtIndex)
+		g.opts.OnSnapshotNoSpace(o.index, o.termAtIndex)
 	case errors.Is(err, store.ErrFilesUnusable):
 		g.files.receiveRecords.Store(true)
 	}

@@ -160,7 +160,7 @@ func (g *Group) receiveSnapshot(ctx context.Context, conn io.ReadWriteCloser, o 
 	g.files.receiveRecords.Store(false)
 	staged, err := g.opts.Engine.Stage(from)
 	if aof.IsNoSpace(err) {
-		g.owner.snapshotHasNoSpace(o.index, o.termAtIndex)
+		g.opts.OnSnapshotNoSpace(o.index, o.termAtIndex)
 	}
 	if err != nil {
 		return err
@@ -267,7 +267,7 @@ func (g *Group) replaceStore(ctx context.Context, old *instance, o offer, staged
 	}
 	if err := staged.Install(ctx); err != nil {
 		if durable, _, _, _, _ := g.opts.Engine.Durable(); durable == o.index {
-			g.owner.fatal(fmt.Errorf("shard %d: a snapshot is in the store but cannot be used: %w", g.opts.Group, err))
+			g.opts.Fatal(fmt.Errorf("shard %d: a snapshot is in the store but cannot be used: %w", g.opts.Group, err))
 		}
 		return failedReply(err)
 	}

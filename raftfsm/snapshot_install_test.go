@@ -19,7 +19,7 @@ import (
 )
 
 // shortLog configures a node to retain almost no log below its checkpoint.
-func shortLog(n *node) { n.opts.KeepBytes = 1 }
+func shortLog(n *node) { n.opts.retain(1, maxPinBytes) }
 
 // waitForLeader waits until one of the nodes serves as leader, and returns it.
 func waitForLeader(t *testing.T, nodes []*node) (leader *node) {
@@ -510,14 +510,17 @@ func TestLogPinsTrackFollowersAndCheckpoints(t *testing.T) {
 	}
 }
 
-// TestLogRetentionFollowsByteLimits checks that replicas retain KeepBytes of log below a checkpoint, that the leader
-// retains PinBytes while a follower catches up and is a member, and that CutLogTo lowers the limit.
+// TestLogRetentionFollowsByteLimits checks that replicas retain keepBytes of log below a checkpoint, that the leader
+// retains pinBytes while a follower catches up and is a member, and that CutLogTo lowers the limit.
 func TestLogRetentionFollowsByteLimits(t *testing.T) {
 	synctest.Test(t, testLogRetentionFollowsByteLimits)
 }
 
 func testLogRetentionFollowsByteLimits(t *testing.T) {
-	_, leader, others := threeVoters(t, func(n *node) { n.opts.KeepBytes, n.opts.PinBytes, n.opts.DialSnapshot = 1000, 3000, nil })
+	_, leader, others := threeVoters(t, func(n *node) {
+		n.opts.retain(1000, 3000)
+		n.opts.DialSnapshot = nil
+	})
 	all := append(slices.Clone(others), leader)
 	for i := range 50 {
 		commit(t, all, fmt.Sprintf("%0100d", i))

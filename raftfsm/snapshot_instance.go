@@ -10,25 +10,49 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 // instance is one run of hashicorp/raft. Installing a snapshot requires Raft to release the log and the store, which it
 // does only by shutting down. The Group then continues with a new instance and keeps all its other state.
 type instance struct {
-	raft        *raft.Raft
-	fsm         *fsm
-	store       *logStore
-	judge       scriptJudge
-	summary     reads.Log                     // of the entries in store; empty without Options.Link
-	direct      atomic.Pointer[directSession] // the latest session of direct commits, which may have ended
-	checkpoints *checkpointGate
-	timers      raftTimers
-	ready       chan struct{}   // closed once Group.running points to this instance
-	context     context.Context // cancelled when the instance is about to stop
-	cancel      context.CancelFunc
-	stopped     atomic.Bool // Raft's state does not show that: a message that it is still handling makes it a follower again
+	raft    *raft.Raft
+	fsm     *fsm
+	store   *logStore
+	judge   scriptJudge
+	summary reads.Log                     // of the entries in store; empty without Options.Link
+	direct  atomic.Pointer[directSession] // the latest session of direct commits, which may have ended
+	pacer   *applyPacer                   // nil if entries are applied without throttling
+	timers  raftTimers
+	ready   chan struct{}   // closed once Group.running points to this instance
+	context context.Context // cancelled when the instance is about to stop
+	cancel  context.CancelFunc
+	stopped atomic.Bool // Raft's state does not show that: a message that it is still handling makes it a follower again
+
+	checkpoints     context.Context // ends with context, or earlier; that interrupts a checkpoint, and prevents new ones
+	stopCheckpoints context.CancelFunc
+}
+
+// newInstance returns an instance that lacks only Raft.
+func (g *Group) newInstance(pacer *applyPacer) (*instance, error) {
+	o := &g.opts
+	last, err := o.Log.LastIndex()
+	if err != nil {
+		return nil, fmt.Errorf("last index of the log: %w", err)
+	}
+	i := &instance{pacer: pacer, ready: make(chan struct{})}
+	i.context, i.cancel = context.WithCancel(context.Background())
+	i.checkpoints, i.stopCheckpoints = context.WithCancel(i.context)
+	i.store, i.fsm = newLogStore(g, i, last), newFSM(g, i)
+	if pacer != nil {
+		pacer.stopped = func() bool { return i.context.Err() != nil }
+	}
+	if o.Scripts != nil {
+		i.judge.group, i.judge.instance = g, i
+		o.Repair.Engine.Keys().LongScripts().Verdicts.Judge = &i.judge
+	}
+	g.beginSummary(i)
+	return i, nil
 }
 
 // startInstance reconciles the log with the store and starts a Raft instance on them. The previous instance must have
@@ -43,54 +67,17 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	if err != nil {
 		return err
 	}
-	store, err := newLogStore(o)
+	i, err := g.newInstance(pacer)
 	if err != nil {
 		return err
 	}
-	store.readAhead.limit = o.ReadAhead
-	store.truncatePrefix = g.truncateLog
-	store.pacer = pacer
-	store.damage = &g.damage
-	i := &instance{store: store, checkpoints: &checkpointGate{}, ready: make(chan struct{})}
-	store.followerDiskFull = func() bool {
-		running := g.running.Load()
-		return g.health.isDiskFull() && running != nil && running.raft.State() != raft.Leader
-	}
-	store.appendLogs = func(logs []*raft.Log) (func() error, error) { return g.appendForRaft(i, logs) }
-	store.onDurable = func(logs []*raft.Log) { g.noteDurable(i, logs) }
-	store.logSync = g.followers.logSync
-	store.checkReports = func(logs []*raft.Log) error { return i.direct.Load().checkReports(logs) }
-	store.onConfigRejected = func() { g.onConfigRejected(i) }
-	i.context, i.cancel = context.WithCancel(context.Background())
-	if pacer != nil {
-		pacer.stopped = func() bool { return i.context.Err() != nil }
-	}
-	transport := &instanceTransport{sentry: g.sentry, group: g, instance: i, store: store}
-	i.fsm = newFSM(o, g.inFlight, &g.gate, store.lastAtOpen)
-	i.fsm.onFinished, i.fsm.afterEntry = g.batchFinished, o.OnApplied
-	i.fsm.beforeOwn = func(l *raft.Log) { g.awaitSecondCopy(l, i.context.Done()) }
-	i.fsm.onOwnLast = func(l *raft.Log, number uint64) { g.beginDirect(i, l, number) }
 	// If the replica has waited for an entry, that is why the previous instance stopped applying.
 	waited, waiting := g.damage.awaitsEntry(), g.neededDamage() != nil
 	if waiting {
 		g.waitForEntry()
 	}
 	i.fsm.applyFailed = applyFailed && !waited || waiting || g.damage.halted.Load()
-	i.fsm.onFailure = func(index uint64, pending bool, err error) { g.onApplyFailure(i, index, pending, err) }
-	i.fsm.onConfiguration = func() { wakeUp(g.damage.wakeRepair) }
-	i.fsm.pacer = pacer
-	i.fsm.load, store.awaitsRedelivery = store.load, i.fsm.awaitsRedelivery
-	i.fsm.checkpoints = i.checkpoints
-	if o.Scripts != nil {
-		i.judge.group, i.judge.instance = g, i
-		o.Repair.Engine.Keys().LongScripts().Verdicts.Judge = &i.judge
-	}
-	if o.Link != nil {
-		g.attachSummary(i)
-	}
-
 	if err := g.detectLogLoss(lossReason); err != nil {
-		i.cancel()
 		return err
 	}
 	config := o.raftConfig()
@@ -99,13 +86,11 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 		config.HeartbeatTimeout, config.ElectionTimeout = never, never
 		i.timers.stopped = true
 	}
-	if err := bootstrap(o, config, store, snapshots); err != nil {
-		i.cancel()
+	if err := bootstrap(o, config, i.store, snapshots); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
-	i.raft, err = raft.NewRaft(config, i.fsm, store, g.stable, snapshots, transport)
+	i.raft, err = raft.NewRaft(config, i.fsm, i.store, g.stable, snapshots, &instanceTransport{g.sentry, i})
 	if err != nil {
-		i.cancel()
 		return fmt.Errorf("start Raft: %w", err)
 	}
 	if !waiting && g.neededDamage() != nil { // Raft's scan for configurations has met damage
@@ -131,7 +116,6 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 // the shutdown is complete.
 func (i *instance) stop() raft.Future {
 	i.cancel()
-	i.checkpoints.close()
 	i.stopped.Store(true)
 	return i.raft.Shutdown()
 }
@@ -165,65 +149,31 @@ func (g *Group) latestConfiguration() raft.Configuration {
 	return g.raft().GetConfiguration().Configuration()
 }
 
-// storedIndex returns the last index that Raft has stored, or 0 before Raft has started.
-func (g *Group) storedIndex() uint64 {
-	index, _ := g.lossGuard.lastIndex()
+// durableIndex returns the index of the last checkpoint, or 0 if there is none.
+func (g *Group) durableIndex() uint64 {
+	index, _, _, _, _ := g.opts.Engine.Durable()
 	return index
 }
 
-// checkpointGate tracks an instance's checkpoint in progress, so that stopping the instance can interrupt it and
-// prevent new ones.
-type checkpointGate struct {
-	lock.Mutex[checkpointLock]
-	closed  bool
-	current Checkpoint
+// storedIndex returns the last index that Raft has stored, or 0 before Raft has started.
+func (g *Group) storedIndex() uint64 {
+	last, _, _ := g.logIndexes()
+	return last
 }
 
 var errInstanceStopping = errors.New("the shard's Raft instance is being stopped")
-
-// begin starts a checkpoint with the given function and tracks it. It fails if the gate is closed.
-func (c *checkpointGate) begin(begin func() (Checkpoint, error)) (Checkpoint, error) {
-	c.Lock()
-	defer c.Unlock()
-	if c.closed {
-		return nil, errInstanceStopping
-	}
-	begun, err := begin()
-	if err == nil {
-		c.current = begun
-	}
-	return begun, err
-}
-
-// close interrupts the checkpoint in progress and rejects later ones. Interrupting a finished checkpoint has no effect.
-func (c *checkpointGate) close() {
-	c.Lock()
-	defer c.Unlock()
-	c.closed = true
-	if c.current != nil {
-		c.current.Interrupt()
-	}
-}
-
-func (c *checkpointGate) isClosed() bool {
-	c.Lock()
-	defer c.Unlock()
-	return c.closed
-}
 
 // instanceTransport is the transport of one Raft instance. It receives through the group's sentry, and sends entries
 // through its followers (follower_request.go, follower_pipeline.go). Snapshots have their own protocol (snapshot_send.go).
 type instanceTransport struct {
 	*sentry
-	group    *Group
 	instance *instance
-	store    *logStore
 }
 
 // SetHeartbeatHandler also enables full reads of log entries. Raft calls it after its startup scan of the log, just
 // before it starts running.
 func (t *instanceTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.store.readAhead.running.Store(true)
+	t.instance.store.readAhead.running.Store(true)
 	t.sentry.SetHeartbeatHandler(handle)
 }
 

@@ -9,13 +9,13 @@ import (
 // sends a snapshot, and the follower decompresses and writes it. The entries after the snapshot then load nearly the
 // whole store into the follower's memory as they touch it. So this work is done in short steps:
 // one frame of the snapshot, or one entry. After each step the worker calls a function
-// from Options.NewSendStep or NewCopyPace, which may sleep. The sender's pace also throttles the receiver.
+// from Options.NewSendStep, which may sleep. The sender's pace also throttles the receiver.
 //
 // Throttling stops where it would harm the group. A snapshot is sent at full speed once the log retained for the follower
 // reaches a quarter of its limit, which leaves the other three quarters for catching up under heavy load. A follower
 // throttles applying for at most maxApplyThrottle after an install, and not at all once it leads or is stopping.
 const (
-	urgentDivisor     = 4                // throttling stops when the retained log exceeds PinBytes divided by this
+	urgentDivisor     = 4                // throttling stops when the retained log exceeds its limit divided by this
 	urgencyCheckBytes = 1 << 20          // snapshot bytes between checks of the retained log
 	maxApplyThrottle  = 30 * time.Second // after an install
 )
@@ -27,16 +27,6 @@ type sendPacer struct {
 	checkUrgent    func() bool // reports whether the log retained for the follower is growing too large; may be nil
 	urgent         bool        // the latest result of checkUrgent
 	uncheckedBytes int         // bytes written since checkUrgent was called
-}
-
-// unlessUrgent adapts a pacing function to sendPacer.step. The function may sleep for a fixed time, so the steps within a frame do
-// not call it.
-func unlessUrgent(pace func()) func(int, bool) {
-	return func(bytes int, urgent bool) {
-		if bytes > 0 && !urgent {
-			pace()
-		}
-	}
 }
 
 // writeFrame writes a frame and then throttles.
@@ -71,7 +61,10 @@ func (p *applyPacer) isActive() bool { return p != nil && !p.finished.Load() }
 // step ends a step and throttles. It ends throttling for good once the deadline has passed, or the replica leads or is
 // stopping.
 func (p *applyPacer) step() {
-	if !p.isActive() || p.now() >= p.deadline || p.isLeader() || p.stopped() {
+	if !p.isActive() {
+		return
+	}
+	if p.now() >= p.deadline || p.isLeader() || p.stopped() {
 		p.finished.Store(true)
 		return
 	}
@@ -80,19 +73,20 @@ func (p *applyPacer) step() {
 
 // newSendPacer returns a pacer for sending the snapshot at index.
 func (g *Group) newSendPacer(index uint64) *sendPacer {
-	return &sendPacer{step: g.budget.newSendStep(false), hasSpareCPUs: g.budget.hasSpareCPUs, checkUrgent: func() bool { return g.isCatchUpUrgent(index) }}
+	return &sendPacer{step: g.opts.NewSendStep(false), hasSpareCPUs: g.opts.HasSpareCPUs, checkUrgent: func() bool { return g.isCatchUpUrgent(index) }}
 }
 
-// isCatchUpUrgent reports whether the log after index exceeds a quarter of Options.PinBytes, so that a follower at
+// isCatchUpUrgent reports whether the log after index exceeds a quarter of its limit, so that a follower at
 // index risks losing entries that it needs.
 func (g *Group) isCatchUpUrgent(index uint64) bool {
 	last, err := g.opts.Log.LastIndex()
-	_, pinBytes := g.budget.retention()
+	_, pinBytes := g.retention()
 	return err != nil || g.opts.Log.Behind(last, pinBytes/urgentDivisor) > index
 }
 
 // newApplyPacer returns a pacer for the entries applied after a snapshot install.
 func (g *Group) newApplyPacer() *applyPacer {
-	return &applyPacer{pace: g.budget.newCopyPace(), now: g.opts.Uptime, deadline: g.opts.Uptime() + maxApplyThrottle,
+	step := g.opts.NewSendStep(false)
+	return &applyPacer{pace: func() { step(0, false) }, now: g.opts.Uptime, deadline: g.opts.Uptime() + maxApplyThrottle,
 		isLeader: func() bool { _, leads := g.leadingTerm(); return leads }}
 }

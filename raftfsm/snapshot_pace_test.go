@@ -16,7 +16,11 @@ import (
 
 func TestSnapshotIsThrottledUnlessTheLogGrowsTooLong(t *testing.T) {
 	paces, urgent := 0, false
-	p := &sendPacer{step: unlessUrgent(func() { paces++ }), checkUrgent: func() bool { return urgent }}
+	p := &sendPacer{step: func(_ int, urgent bool) {
+		if !urgent {
+			paces++
+		}
+	}, checkUrgent: func() bool { return urgent }}
 	frame := make([]byte, urgencyCheckBytes)
 	for _, urgent = range []bool{false, true, false} {
 		paces = 0
@@ -57,8 +61,8 @@ func TestPacerFollowsEachEntry(t *testing.T) {
 	}
 	no := func() bool { return false }
 	p := &applyPacer{pace: func() { e.events.add("pace") }, now: func() time.Duration { return 0 }, isLeader: no, stopped: no, deadline: maxApplyThrottle}
-	f := newFSM(&Options{Engine: e, Fatal: func(err error) { t.Error(err) }}, newInFlight(1), newGate(nil), 0)
-	f.pacer = p
+	f := newIdleInstance(t, Options{Engine: e}).fsm
+	f.instance.pacer = p
 	b := engine.Batch{}
 	b.AddWrite(command.Lookup([]byte("SET")), 0, [][]byte{[]byte("SET"), []byte("k"), []byte("v")})
 	entry := b.Seal(engine.Header{})
@@ -70,15 +74,5 @@ func TestPacerFollowsEachEntry(t *testing.T) {
 	f.ApplyBatch([]*raft.Log{{Index: 3, Data: entry}})
 	if got := e.events.take(); !slices.Equal(got, []string{"apply 3"}) {
 		t.Errorf("%q", got)
-	}
-}
-
-func TestPacingFunctionIsCalledOncePerFrame(t *testing.T) {
-	calls := 0
-	pacer := &sendPacer{step: unlessUrgent(func() { calls++ })}
-	exportWriter{pacer: pacer}.Step()
-	(&snapshotWriter{pacer: pacer}).Step()
-	if _, err := pacer.writeFrame([]byte("frame"), io.Discard.Write); err != nil || calls != 1 {
-		t.Errorf("got %d calls and the error %v, want one call", calls, err)
 	}
 }

@@ -76,7 +76,7 @@ type abstention struct {
 	reason atomic.Uint64 // the value of keyLogLost
 }
 
-func (a *abstention) isActive() bool { return a != nil && a.reason.Load() != 0 }
+func (a *abstention) isActive() bool { return a.reason.Load() != 0 }
 
 // isDamage reports whether the replica abstains because its log was damaged.
 func (a *abstention) isDamage() bool { return a.reason.Load() == logDamaged }
@@ -142,7 +142,7 @@ func (g *Group) endAbstention() {
 	if reason == logDamaged {
 		g.damage.repairs.Add(1)
 		g.opts.Logger.Info("the replica has fetched its log from the leader", "shard", g.opts.Group)
-		g.notifyDamage(g.damage.isDamaged())
+		g.opts.Repair.OnChange(g.damage.isDamaged())
 	}
 	wakeUp(g.damage.wakeRepair)
 }

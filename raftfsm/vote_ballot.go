@@ -121,12 +121,12 @@ func (b *ballots) suspectsIn(term uint64) int {
 // collectVote calls send, which fills in header and granted, and records the vote in the ballot. It clears granted if
 // the vote does not count.
 func (s *sentry) collectVote(b *ballot, header *raft.RPCHeader, granted *bool, send func() error) error {
-	suspect := !s.host.electionCondition().MayVoteInMajority()
+	suspect := !s.group.electionCondition().MayVoteInMajority()
 	err := send()
 	if isSuspect(*header) {
 		s.ballots.countSuspect(b)
 	}
-	suspect = suspect || !s.host.electionCondition().MayVoteInMajority() || isSuspect(*header)
+	suspect = suspect || !s.group.electionCondition().MayVoteInMajority() || isSuspect(*header)
 	*granted = s.ballots.recordVote(b, err == nil && *granted, suspect)
 	return err
 }

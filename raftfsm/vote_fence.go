@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/internal/lock"
+	"github.com/larder-db/larder/internal/sys/diskwatch"
 )
 
 // termFence holds the term that is on stable storage, which can briefly be ahead of Raft's in-memory term.
@@ -28,42 +29,71 @@ func (f *termFence) runInTerm(term uint64, do func()) bool {
 	return true
 }
 
-// fencedStable is a stable store that keeps a termFence in sync with the stored term.
-type fencedStable struct {
+// guardedStable is the stable store as Raft uses it. It keeps the termFence in sync with the stored term, and delays a vote until
+// the replica's promises have expired (lease_promise.go).
+type guardedStable struct {
 	raft.StableStore
-	fence   *termFence
-	logSync *logSync
+	group *Group
 }
 
 // GetUint64 reads a number. Reading the current term, which each Raft instance does at startup, also updates the fence.
-func (s fencedStable) GetUint64(key []byte) (uint64, error) {
+func (s guardedStable) GetUint64(key []byte) (uint64, error) {
 	v, err := s.StableStore.GetUint64(key)
-	if bytes.Equal(key, keyCurrentTerm) {
-		s.fence.mu.Lock()
-		defer s.fence.mu.Unlock()
-		s.fence.term.Store(v)
+	if fence := &s.group.sentry.fence; bytes.Equal(key, keyCurrentTerm) {
+		fence.mu.Lock()
+		defer fence.mu.Unlock()
+		fence.term.Store(v)
 	}
 	return v, err
 }
 
-// SetUint64 writes a number. The current term is written under the fence's lock and may not decrease. An unchanged term
-// returns before locking, because the call may come from a heartbeat that holds the lock.
-func (s fencedStable) SetUint64(key []byte, v uint64) error {
-	if !bytes.Equal(key, keyCurrentTerm) {
-		return s.StableStore.SetUint64(key, v)
+// Set writes a value.
+func (s guardedStable) Set(key, value []byte) error {
+	return s.write(func() error { return s.StableStore.Set(key, value) })
+}
+
+// SetUint64 writes a number. If it fails for a vote's term, Raft does not cast the vote.
+func (s guardedStable) SetUint64(key []byte, v uint64) error {
+	switch {
+	case bytes.Equal(key, keyCurrentTerm):
+		return s.setTerm(v)
+	case bytes.Equal(key, keyVoteTerm):
+		if err := s.group.sentry.promises.awaitExpiry(v); err != nil {
+			return err
+		}
 	}
-	if v == s.fence.term.Load() {
+	return s.write(func() error { return s.StableStore.SetUint64(key, v) })
+}
+
+// setTerm writes the current term, which may not decrease, under the fence's lock. An unchanged term returns before locking,
+// because the call may come from a heartbeat that holds the lock.
+func (s guardedStable) setTerm(term uint64) error {
+	fence := &s.group.sentry.fence
+	if term == fence.term.Load() {
 		return nil
 	}
-	_ = s.logSync.awaitAll() // rule S4 of log_sync.go; the log itself reports a failure
-	s.fence.mu.Lock()
-	defer s.fence.mu.Unlock()
-	if current := s.fence.term.Load(); v < current {
-		return fmt.Errorf("the term would decrease from %d to %d", current, v)
+	_ = s.group.followers.logSync.awaitAll() // rule S4 of log_sync.go; the log itself reports a failure
+	fence.mu.Lock()
+	defer fence.mu.Unlock()
+	if current := fence.term.Load(); term < current {
+		return fmt.Errorf("the term would decrease from %d to %d", current, term)
 	}
-	if err := s.StableStore.SetUint64(key, v); err != nil {
+	if err := s.write(func() error { return s.StableStore.SetUint64(keyCurrentTerm, term) }); err != nil {
 		return err
 	}
-	s.fence.term.Store(v)
+	fence.term.Store(term)
 	return nil
+}
+
+// write times a write (leader_disk.go), and treats its failure as fatal. Raft would panic, and a replica must not act on a
+// term or vote that was not persisted.
+func (s guardedStable) write(do func() error) error {
+	timing := s.group.opts.Disk.Begin(diskwatch.Append, 0)
+	err := do()
+	timing.End()
+	if err != nil {
+		err = fmt.Errorf("terms and votes cannot be written; if the file is damaged, %s: %w", ReplaceDataDirectory, err)
+		s.group.opts.Fatal(err)
+	}
+	return err
 }

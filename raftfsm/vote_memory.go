@@ -25,11 +25,8 @@ import (
 // built after the first was answered, and thus after this replica started. The suspicion is persisted in the stable
 // store, because its cause may no longer be detectable after a restart.
 type lossGuard struct {
-	fence       *termFence
-	commitIndex func() uint64
-	lastIndex   func() (index uint64, ok bool) // of this replica's log; ok is false before Raft has started
-	persist     func(suspect bool) error       // writes the suspect flag to the stable store
-	warn        func(msg string, args ...any)
+	group   *Group
+	indexes func() (last, committed uint64, ok bool) // Group.logIndexes
 
 	startupReason string // why the replica was suspect at startup, or ""
 	suspect       atomic.Bool
@@ -51,10 +48,10 @@ var keySuspect = []byte("MayHaveForgotten")
 // detect lost entries and to set the catch-up target, and clears the suspicion if the target is reached.
 func (r *lossGuard) observeLeader(m *raft.AppendEntriesRequest) {
 	p, ok := cutProgress(m)
-	if !ok || m.Term < r.fence.term.Load() { // only heartbeats go on, so a link's reader never waits for the stable store
+	if !ok || m.Term < r.group.sentry.fence.term.Load() { // only heartbeats go on, so a link's reader never waits for the stable store
 		return
 	}
-	if own, ok := r.lastIndex(); ok && own < p.matchIndex && !r.suspect.Load() {
+	if own, _, ok := r.indexes(); ok && own < p.matchIndex && !r.suspect.Load() {
 		r.beginSuspicion(fmt.Sprintf("it has acknowledged entries up to %d to its leader, and its log ends at %d: the end of the log was lost or removed", p.matchIndex, own))
 	}
 	if !r.suspect.Load() {
@@ -80,8 +77,8 @@ func (r *lossGuard) beginSuspicion(why string) {
 	r.mu.Unlock()
 	r.suspect.Store(true)
 	r.unlogged.Store(false)
-	r.warn(suspectWarning, "because", why)
-	_ = r.persist(true) // a failed write to the stable store is fatal
+	r.warn(suspectWarning, why)
+	r.persist(true)
 }
 
 // beginSuspicionAtStart marks the replica as suspect before Raft starts. The consequence depends on the configuration,
@@ -90,7 +87,7 @@ func (r *lossGuard) beginSuspicionAtStart(why string) {
 	r.startupReason = why
 	r.suspect.Store(true)
 	r.unlogged.Store(true)
-	_ = r.persist(true)
+	r.persist(true)
 }
 
 // logStartupLoss warns about a possible loss found at startup. A sole voter cannot recover the entries from another
@@ -100,10 +97,10 @@ func (r *lossGuard) logStartupLoss(sole bool) {
 	switch {
 	case r.startupReason == "" || r.startupReason == reasonEmpty || sole && r.startupReason == reasonPowerLoss:
 	case sole:
-		r.warn("acknowledged writes may be missing", "because", r.startupReason)
+		r.warn("acknowledged writes may be missing", r.startupReason)
 	case r.suspect.Load():
 		r.unlogged.Store(false)
-		r.warn(suspectWarning, "because", r.startupReason)
+		r.warn(suspectWarning, r.startupReason)
 	}
 }
 
@@ -115,7 +112,7 @@ func (r *lossGuard) clearIfCaughtUp() {
 	r.mu.Lock()
 	target := r.mu.target
 	r.mu.Unlock()
-	if target != 0 && r.commitIndex() >= target {
+	if _, committed, _ := r.indexes(); target != 0 && committed >= target {
 		r.clearSuspicion("it has caught up with a leader")
 	}
 }
@@ -125,9 +122,9 @@ func (r *lossGuard) clearSuspicion(why string) {
 	if !r.suspect.CompareAndSwap(true, false) {
 		return
 	}
-	_ = r.persist(false)
+	r.persist(false)
 	if !r.unlogged.Load() {
-		r.warn("this replica takes part in elections again", "because", why)
+		r.warn("this replica takes part in elections again", why)
 	}
 }
 
@@ -135,33 +132,28 @@ func (r *lossGuard) clearSuspicion(why string) {
 // a leader, its vote counts only in a unanimous election.
 func (g *Group) MayHaveForgotten() bool { return g.lossGuard.suspect.Load() }
 
-func newLossGuard(g *Group, fence *termFence) *lossGuard {
-	return &lossGuard{
-		fence: fence,
-		commitIndex: func() uint64 {
-			if i := g.running.Load(); i != nil {
-				return g.followers.logSync.limit(i.raft.CommitIndex()) // a power failure could still take the rest
-			}
-			return 0
-		},
-		lastIndex: func() (uint64, bool) {
-			if i := g.running.Load(); i != nil {
-				return i.raft.LastIndex(), true
-			}
-			return 0, false
-		},
-		persist: func(suspect bool) error {
-			v := uint64(0)
-			if suspect {
-				v = 1
-			}
-			defer wakeUp(g.damage.wakeRepair) // an abstention ends with the suspicion
-			return g.stable.SetUint64(keySuspect, v)
-		},
-		warn: func(msg string, args ...any) {
-			g.opts.Logger.Warn(msg, append([]any{"shard", g.opts.Group}, args...)...)
-		},
+// logIndexes returns the last index that Raft has stored, and the part of its commit index that a power failure cannot take. ok is
+// false before Raft has started.
+func (g *Group) logIndexes() (last, committed uint64, ok bool) {
+	i := g.running.Load()
+	if i == nil {
+		return 0, 0, false
 	}
+	return i.raft.LastIndex(), g.followers.logSync.limit(i.raft.CommitIndex()), true
+}
+
+// persist writes the suspect flag to the stable store. A failure is fatal.
+func (r *lossGuard) persist(suspect bool) {
+	v := uint64(0)
+	if suspect {
+		v = 1
+	}
+	_ = r.group.stable.SetUint64(keySuspect, v)
+	wakeUp(r.group.damage.wakeRepair) // an abstention ends with the suspicion
+}
+
+func (r *lossGuard) warn(msg, because string) {
+	r.group.opts.Logger.Warn(msg, "shard", r.group.opts.Group, "because", because)
 }
 
 // reasonEmpty is the reason why an empty replica is suspect. That is normal for a new replica, and is not logged.

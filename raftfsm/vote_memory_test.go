@@ -16,23 +16,31 @@ import (
 
 // testLossGuard is a lossGuard whose last index and commit index the test sets.
 type testLossGuard struct {
-	lossGuard
-	fence                termFence
+	*lossGuard
 	lastIndex, committed uint64
 	persisted            []bool
 }
 
-func newTestLossGuard(term, last uint64) *testLossGuard {
+func newTestLossGuard(t *testing.T, term, last uint64) *testLossGuard {
 	r := &testLossGuard{lastIndex: last}
-	r.fence.term.Store(term)
-	r.lossGuard = lossGuard{
-		fence:       &r.fence,
-		commitIndex: func() uint64 { return r.committed },
-		lastIndex:   func() (uint64, bool) { return r.lastIndex, true },
-		persist:     func(doubt bool) error { r.persisted = append(r.persisted, doubt); return nil },
-		warn:        func(string, ...any) {},
-	}
+	g := newIdleGroup(t, Options{Stable: suspicionRecorder{NewMemoryStable().Group(7), &r.persisted}})
+	g.sentry.fence.term.Store(term)
+	r.lossGuard = g.lossGuard
+	r.indexes = func() (last, committed uint64, ok bool) { return r.lastIndex, r.committed, true }
 	return r
+}
+
+// suspicionRecorder is a stable store that records the writes of keySuspect.
+type suspicionRecorder struct {
+	raft.StableStore
+	writes *[]bool
+}
+
+func (s suspicionRecorder) SetUint64(key []byte, v uint64) error {
+	if bytes.Equal(key, keySuspect) {
+		*s.writes = append(*s.writes, v != 0)
+	}
+	return s.StableStore.SetUint64(key, v)
 }
 
 func (r *testLossGuard) heartbeat(from string, term, last, acknowledged uint64) *raft.AppendEntriesRequest {
@@ -45,7 +53,7 @@ func (r *testLossGuard) heartbeat(from string, term, last, acknowledged uint64) 
 // TestSuspicionEndsAfterCatchingUpWithLeader checks that a replica that may have lost entries stays suspect until it
 // has committed up to the last index in the current leader's second heartbeat.
 func TestSuspicionEndsAfterCatchingUpWithLeader(t *testing.T) {
-	r := newTestLossGuard(5, 10)
+	r := newTestLossGuard(t, 5, 10)
 	r.beginSuspicion("a test")
 	r.committed = 100
 	step := func(want bool, what string) {
@@ -80,7 +88,7 @@ func TestSuspicionEndsAfterCatchingUpWithLeader(t *testing.T) {
 // TestLossOfAcknowledgedEntriesIsDetected checks that a replica becomes suspect if the current leader reports an
 // acknowledged index beyond the end of its log.
 func TestLossOfAcknowledgedEntriesIsDetected(t *testing.T) {
-	r := newTestLossGuard(5, 10)
+	r := newTestLossGuard(t, 5, 10)
 	r.heartbeat("a", 5, 20, 10)
 	if r.suspect.Load() {
 		t.Fatal("suspect although the log has all acknowledged entries")

@@ -88,7 +88,7 @@ func TestReturningReplicaDoesNotElectItselfDuringReplay(t *testing.T) {
 		const commands = 40
 		r := newReturningReplica(t, commands, func(*node) {}, stableLeader, func(n *node) {
 			n.opts.MaxInFlight = 2 // a message has at most ten entries
-			n.opts.Repair = &RepairOptions{}
+			n.opts.Repair = &RepairOptions{OnChange: func(bool) {}}
 		})
 		setPacketLoss := func(f func() (lost, answerLost bool)) {
 			r.network.mu.Lock()
@@ -131,7 +131,7 @@ func TestReturningReplicaDoesNotElectItselfDuringReplay(t *testing.T) {
 func TestPartlyDeletedReplicaDoesNotElectItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, "a")
-		n.opts.Repair, n.opts.Timeouts = &RepairOptions{}, shortTimeouts
+		n.opts.Repair, n.opts.Timeouts = &RepairOptions{OnChange: func(bool) {}}, shortTimeouts
 		n.open()
 		commit(t, []*node{n}, "write")
 		eventually(t, "a checkpoint", func() bool { return n.group.Checkpoint() == nil })

@@ -11,7 +11,7 @@ const maxRollbackReports = 3
 // trustSoleVoter ends the suspicion of a sole voter, which has no peer to catch up with. The stable store keeps the
 // suspicion until the rollback has been reported.
 func (g *Group) trustSoleVoter() {
-	if !g.owner.reportsRollbacks() {
+	if g.opts.OnRollback == nil {
 		g.lossGuard.clearSuspicion("it is the only voter")
 		return
 	}
@@ -20,14 +20,14 @@ func (g *Group) trustSoleVoter() {
 
 // owesRollback reports whether a suspect majority has elected this replica in a term in which it does not serve yet.
 func (g *Group) owesRollback(term uint64) bool {
-	if !g.owner.reportsRollbacks() || g.barrierTerm.Load() == term {
+	if g.opts.OnRollback == nil || g.barrierTerm.Load() == term {
 		return false
 	}
 	suspects := g.sentry.ballots.suspectsIn(term)
 	if g.lossGuard.suspect.Load() || g.lossGuard.unreported.Load() {
 		suspects++
 	}
-	return 2*suspects > g.sentry.ballots.otherVoters()+1
+	return 2*suspects > g.otherVoters()+1
 }
 
 // reportRollback commits the batch of Options.OnRollback if it is owed, and reports whether the leader may serve. All
@@ -37,7 +37,7 @@ func (g *Group) reportRollback(term uint64) bool {
 		return true
 	}
 	r := g.lossGuard
-	if b := g.owner.rollbackBatch(); b != nil {
+	if b := g.opts.OnRollback(); b != nil {
 		done := make(chan error, 1)
 		g.Propose(&Proposal{Batch: b, Done: func(_ *Proposal, err error) { done <- err }})
 		if err := <-done; err != nil && r.failedReports.Add(1) < maxRollbackReports {
@@ -49,7 +49,7 @@ func (g *Group) reportRollback(term uint64) bool {
 	}
 	r.failedReports.Store(0)
 	if r.unreported.Swap(false) && !r.suspect.Load() {
-		_ = r.persist(false) // a failed write to the stable store is fatal
+		r.persist(false)
 	}
 	return true
 }

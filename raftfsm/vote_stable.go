@@ -212,29 +212,3 @@ func (m *MemoryStable) all() map[string][]byte {
 	defer m.mu.Unlock()
 	return maps.Clone(m.mu.records)
 }
-
-// fatalStable is a stable store that treats a failed write as fatal. Raft would panic, and a replica must not act on a
-// term or vote that was not persisted.
-type fatalStable struct {
-	raft.StableStore
-	fatal func(error)
-}
-
-// fatalOnError calls fatal if err is not nil, and returns err with advice for the operator.
-func (l fatalStable) fatalOnError(err error) error {
-	if err != nil {
-		err = fmt.Errorf("terms and votes cannot be written; if the file is damaged, %s: %w", ReplaceDataDirectory, err)
-		l.fatal(err)
-	}
-	return err
-}
-
-// Set writes a value.
-func (l fatalStable) Set(key, value []byte) error {
-	return l.fatalOnError(l.StableStore.Set(key, value))
-}
-
-// SetUint64 writes a number.
-func (l fatalStable) SetUint64(key []byte, value uint64) error {
-	return l.fatalOnError(l.StableStore.SetUint64(key, value))
-}

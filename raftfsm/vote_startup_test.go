@@ -16,13 +16,13 @@ func TestVoteRequestsWaitUntilInstanceIsReady(t *testing.T) {
 		var asked atomic.Int32
 		n := newNode(t, "a").open().ready()
 		defer n.close()
-		s := newSentry(newHookTransport("a"), healthyHost{}, nil)
+		s := newSentry(n.group)
 		s.ballots.otherVoters = func() int {
 			asked.Add(1)
 			return 1
 		}
 		i := &instance{raft: n.group.raft(), ready: make(chan struct{}), context: t.Context()}
-		l := &instanceTransport{sentry: s, group: n.group, instance: i}
+		l := &instanceTransport{sentry: s, instance: i}
 		go func() { _ = l.RequestVote("b", "b", &raft.RequestVoteRequest{}, &raft.RequestVoteResponse{}) }()
 		go func() { _ = l.RequestPreVote("b", "b", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{}) }()
 		synctest.Wait()

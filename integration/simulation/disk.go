@@ -91,7 +91,7 @@ func (d *disk) syncError() error {
 // failsVote reports whether the caller's sync of the votes fails. Only that of a vote can: a simulated server runs on after its exit,
 // and Raft would panic after a failed write of a term.
 func (d *disk) failsVote() bool {
-	if d.failNextVote.Load() && bytes.Contains(debug.Stack(), []byte("raftfsm.fatalStable.Set(")) && d.failNextVote.Swap(false) {
+	if d.failNextVote.Load() && bytes.Contains(debug.Stack(), []byte("raftfsm.guardedStable.Set(")) && d.failNextVote.Swap(false) {
 		d.syncFailed.Store(true)
 		return true
 	}

@@ -22,7 +22,7 @@ var All = []Mutation{
 		{"aof/append.go", "\t\terr := s.file.SyncData()", "var err error; if !MUTATED { err = s.file.SyncData() }"},
 	}},
 	{"follower-sync-not-awaited", "sync-outage", []Edit{
-		{"raftfsm/net_sentry.go", "awaitSync(lastIndex, s.stop); err != nil", "awaitSync(map[bool]uint64{false: lastIndex}[MUTATED], s.stop); err != nil"},
+		{"raftfsm/net_sentry.go", "await(lastIndex, s.stop); err != nil", "await(map[bool]uint64{false: lastIndex}[MUTATED], s.stop); err != nil"},
 	}},
 	{"leader-sync-not-awaited", "sync-outage", []Edit{
 		{"raftfsm/follower.go", "await(lastIndexOf(q), stop); err != nil", "await(map[bool]uint64{false: lastIndexOf(q)}[MUTATED], stop); err != nil"},

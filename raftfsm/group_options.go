@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"reflect"
 	"time"
@@ -271,6 +272,9 @@ func (o *Options) EnsureDefaults() {
 	orDefault(&o.RetainLimits, func() (keep, pin int64) { return maxKeepBytes, maxPinBytes })
 	orDefault(&o.CatchUpLimits, func() CatchUpLimits { return CatchUpLimits{} })
 	orDefault(&o.NewSendStep, func(bool) func(int, bool) { return func(int, bool) {} })
+	orDefault(&o.DialSnapshot, func(context.Context, raft.ServerID, raft.ServerAddress) (io.ReadWriteCloser, error) {
+		return nil, errors.New("this node has no cluster port")
+	})
 	orDefault(&o.HoldCommands, func(context.Context) func() { return func() {} })
 	orDefault(&o.OnSnapshotNoSpace, func(index, term uint64) {})
 	orDefault(&o.OnLeadership, func(bool) {})

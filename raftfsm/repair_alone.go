@@ -158,17 +158,3 @@ func (g *Group) clearDamageUnlessHalted() {
 		g.markIntact()
 	}
 }
-
-// checkedWriter calls check before each write.
-type checkedWriter struct {
-	to    io.Writer
-	check func() error
-}
-
-// Write implements io.Writer.
-func (w checkedWriter) Write(b []byte) (int, error) {
-	if err := w.check(); err != nil {
-		return 0, err
-	}
-	return w.to.Write(b)
-}

@@ -23,11 +23,9 @@ var errSourceDamaged = errors.New("it is damaged too")
 // repairSource is a connection to a replica that has pinned a checkpoint.
 type repairSource struct {
 	id          raft.ServerID
-	conn        io.ReadWriter
+	conn        watchedConn   // its timeout runs while a reply is due
 	writing     chan struct{} // a semaphore that is held during a write
-	watch       *stallWatch   // runs while a reply is due
-	close       func()
-	index, term uint64 // of the checkpoint
+	index, term uint64        // of the checkpoint
 
 	transferred *atomic.Int64
 	onRead      func()
@@ -37,7 +35,6 @@ type repairSource struct {
 func (s *repairSource) Read(b []byte) (int, error) {
 	n, err := s.conn.Read(b)
 	s.transferred.Add(int64(n))
-	s.watch.noteProgress()
 	s.onRead()
 	return n, err
 }
@@ -46,54 +43,55 @@ func (s *repairSource) Read(b []byte) (int, error) {
 func (s *repairSource) Write(b []byte) (int, error) {
 	s.writing <- struct{}{}
 	defer func() { <-s.writing }()
-	n, err := s.conn.Write(b)
+	n, err := s.conn.ReadWriteCloser.Write(b) // opWait is no progress
 	s.transferred.Add(int64(n))
 	return n, err
 }
 
+func (s *repairSource) close() { s.conn.watch.end() }
+
 // RepairBytes returns the bytes that this replica has exchanged with others to repair its store.
 func (g *Group) RepairBytes() int64 { return g.repairBytes.Load() }
 
-// dial connects to the snapshot service of a replica, which may be this one.
-func (r *repairAttempt) dial(ctx context.Context, replica raft.Server) (io.ReadWriteCloser, error) {
-	g := r.group
+// dialSource connects to the snapshot service of a replica, which may be this one. The connection is closed when ctx ends, or
+// after the given time without progress.
+func (g *Group) dialSource(ctx context.Context, replica raft.Server, timeout time.Duration) (watchedConn, error) {
 	if replica.ID == g.opts.ID {
 		near, far := net.Pipe()
 		g.tasks.Go(func() { g.ServeSnapshot(far) })
-		return near, nil
+		return newStallWatch(ctx, timeout).attach(near), nil
 	}
-	if g.opts.DialSnapshot == nil {
-		return nil, errors.New("this node has no cluster port")
-	}
-	ctx, cancel := context.WithTimeout(ctx, repairDialTimeout)
+	dialCtx, cancel := context.WithTimeout(ctx, repairDialTimeout)
 	defer cancel()
-	return g.opts.DialSnapshot(ctx, replica.ID, replica.Address)
+	conn, err := g.opts.DialSnapshot(dialCtx, replica.ID, replica.Address)
+	if err != nil {
+		return watchedConn{}, err
+	}
+	return newStallWatch(ctx, timeout).attach(conn), nil
 }
 
 // connect makes a replica pin a checkpoint, if possible one that reaches index, and adds the replica to the sources.
 func (r *repairAttempt) connect(ctx context.Context, replica raft.Server, op byte, index uint64) error {
-	conn, err := r.dial(ctx, replica)
+	g := r.group
+	conn, err := g.dialSource(ctx, replica, g.opts.Timeouts.Stall)
 	if err != nil {
 		return fmt.Errorf("replica %s: %w", replica.ID, err)
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	g := r.group
 	s := &repairSource{
-		id: replica.ID, conn: conn, writing: make(chan struct{}, 1), watch: newStallWatch(g.opts.Timeouts.Stall, cancel),
-		close: func() { cancel(nil) }, transferred: &g.repairBytes, onRead: func() { r.lastRead.Store(int64(g.opts.Uptime())) },
+		id: replica.ID, conn: conn, writing: make(chan struct{}, 1),
+		transferred: &g.repairBytes, onRead: func() { r.lastRead.Store(int64(g.opts.Uptime())) },
 	}
 	if replica.ID == g.opts.ID {
 		s.transferred = new(atomic.Int64)
 	}
-	defer s.watch.stop()
+	defer s.conn.watch.pause()
 	v, err := r.request(s, repairRequest{op: op, index: index})
 	if err != nil {
 		s.close()
 		return fmt.Errorf("replica %s: %w", replica.ID, err)
 	}
 	s.index, s.term = v.index, v.term
-	g.tasks.Go(func() { r.keepOpen(ctx, s) })
+	g.tasks.Go(func() { r.keepOpen(conn.watch, s) })
 	r.sources = append(r.sources, s)
 	return nil
 }
@@ -107,7 +105,7 @@ func (r *repairAttempt) closeSources() {
 
 // request sends a request and returns its first reply.
 func (r *repairAttempt) request(s *repairSource, q repairRequest) (offerReply, error) {
-	s.watch.noteProgress()
+	s.conn.watch.noteProgress()
 	q.shard = r.group.opts.Group
 	if err := q.write(s); err != nil {
 		return offerReply{}, err
@@ -152,7 +150,7 @@ func (r *repairAttempt) keepOpen(ctx context.Context, s *repairSource) {
 	for o.Uptime()-time.Duration(r.lastRead.Load()) < maxSourceIdle {
 		select {
 		case <-ticker.C:
-			_ = (&repairRequest{op: opWait}).write(s) // a failure shows at the next request
+			_ = repairRequest{op: opWait}.write(s) // a failure shows at the next request
 		case <-ctx.Done():
 			return
 		}

@@ -217,7 +217,7 @@ func (r *repairAttempt) assemble(a *snapshot.Assembly, base *repairSource) error
 
 // readPart adds a source's records after those that the assembly has. It returns nil if they reach the end.
 func (r *repairAttempt) readPart(s *repairSource, a *snapshot.Assembly, base *repairSource) error {
-	defer s.watch.stop()
+	defer s.conn.watch.pause()
 	return r.stream(s, repairRequest{op: opRead, index: base.index, term: base.term, argument: a.Last()}, func(from io.Reader) error {
 		limited := &spaceLimitedReader{from: from, group: r.group}
 		err := a.Add(limited)

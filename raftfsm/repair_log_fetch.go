@@ -26,19 +26,21 @@ const (
 )
 
 // serveEntries answers requests for log entries until the other replica closes the connection.
-func (g *Group) serveEntries(from io.Reader, conn io.Writer, watch *stallWatch) error {
-	to := bufio.NewWriter(checkedWriter{conn, func() error { watch.noteProgress(); return nil }})
+func (g *Group) serveEntries(from io.Reader, conn io.Writer) error {
+	to := bufio.NewWriter(conn)
 	for {
-		var q [offerSize]byte
-		if _, err := io.ReadFull(from, q[:]); err == io.EOF {
+		var version uint8
+		var shard uint32
+		var first, last uint64
+		if err := readFields(from, offerSize, &version, &shard, &first, &last); err == io.EOF {
 			return nil
 		} else if err != nil {
 			return err
 		}
-		if q[0] != entriesVersion || binary.LittleEndian.Uint32(q[1:]) != g.opts.Group {
+		if version != entriesVersion || shard != g.opts.Group {
 			return errors.New("malformed request for log entries")
 		}
-		if err := g.sendEntries(to, binary.LittleEndian.Uint64(q[5:]), binary.LittleEndian.Uint64(q[13:])); err != nil {
+		if err := g.sendEntries(to, first, last); err != nil {
 			return err
 		}
 		if err := to.Flush(); err != nil {
@@ -67,18 +69,15 @@ func (g *Group) sendEntries(to io.Writer, first, last uint64) error {
 			return err
 		}
 	}
-	durable, _, _, _, _ := g.opts.Engine.Durable()
-	return (&offerReply{kind: replyHave, index: min(truncated, durable)}).write(to)
+	return (offerReply{kind: replyHave, index: min(truncated, g.durableIndex())}).write(to)
 }
 
 func writeEntry(to io.Writer, l *raft.Log) error {
-	if err := (&offerReply{kind: replySend, index: l.Index, term: l.Term}).write(to); err != nil {
+	if err := (offerReply{kind: replySend, index: l.Index, term: l.Term}).write(to); err != nil {
 		return err
 	}
-	head := binary.LittleEndian.AppendUint64([]byte{byte(l.Type)}, encodeTime(l.AppendedAt))
-	head = binary.LittleEndian.AppendUint32(head, uint32(len(l.Extensions)))
-	head = append(binary.LittleEndian.AppendUint32(head, uint32(len(l.Data))), l.Extensions...)
-	for _, b := range [][]byte{head, l.Data, binary.LittleEndian.AppendUint32(nil, checksum(head, l.Data))} {
+	head := encodeFields(l.Type, encodeTime(l.AppendedAt), uint32(len(l.Extensions)), uint32(len(l.Data)), l.Extensions)
+	for _, b := range [][]byte{head, l.Data, encodeFields(checksum(head, l.Data))} {
 		if _, err := to.Write(b); err != nil {
 			return err
 		}
@@ -178,20 +177,14 @@ func (f *entryFetch) reread(first, last uint64) (err error) {
 // fetchFrom asks one peer for all damaged entries.
 func (f *entryFetch) fetchFrom(ctx context.Context, peer raft.Server) error {
 	g := f.group
-	conn, err := (&repairAttempt{group: g}).dial(ctx, peer)
+	conn, err := g.dialSource(ctx, peer, g.opts.Timeouts.Stall/keepAliveDivisor)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	watch := newStallWatch(g.opts.Timeouts.Stall/keepAliveDivisor, cancel)
-	defer watch.stop()
-	from := bufio.NewReader(&watchedReader{conn, watch})
+	defer conn.watch.end()
+	from := bufio.NewReader(conn)
 	return f.eachRange(func(first, last uint64) error {
-		q := binary.LittleEndian.AppendUint32([]byte{entriesVersion}, g.opts.Group)
-		q = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(q, first), last)
-		if _, err := conn.Write(binary.LittleEndian.AppendUint64(q, 0)); err != nil {
+		if _, err := conn.Write(encodeFields(uint8(entriesVersion), g.opts.Group, first, last, uint64(0))); err != nil {
 			return err
 		}
 		return f.receive(from)

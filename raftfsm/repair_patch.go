@@ -318,7 +318,7 @@ func (f *patchFetcher) eachSource(ask func(*repairSource) error) error {
 		if err == nil {
 			err = ask(s)
 		}
-		if s.watch.stop(); err == nil {
+		if s.conn.watch.pause(); err == nil {
 			return nil
 		}
 		f.sources = f.sources[1:]

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"encoding/binary"
 	"errors"
 	"io"
 
@@ -54,26 +53,21 @@ type repairRequest struct {
 	argument    []byte
 }
 
-func (q *repairRequest) write(w io.Writer) error {
-	b := binary.LittleEndian.AppendUint32([]byte{repairVersion, q.op}, q.shard)
-	b = binary.LittleEndian.AppendUint64(b, q.index)
-	b = binary.LittleEndian.AppendUint64(b, q.term)
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(q.argument)))
-	_, err := w.Write(append(append(b, 0, 0, 0), q.argument...))
+func (q repairRequest) write(w io.Writer) error {
+	_, err := w.Write(encodeFields(uint8(repairVersion), q.op, q.shard, q.index, q.term, uint32(len(q.argument)), [3]byte{}, q.argument))
 	return err
 }
 
 func readRepairRequest(r io.Reader) (q repairRequest, err error) {
-	var b [repairRequestSize]byte
-	if _, err := io.ReadFull(r, b[:]); err != nil {
+	var version uint8
+	var size uint32
+	if err := readFields(r, repairRequestSize, &version, &q.op, &q.shard, &q.index, &q.term, &size); err != nil {
 		return q, err
 	}
-	q = repairRequest{op: b[1], shard: binary.LittleEndian.Uint32(b[2:]), index: binary.LittleEndian.Uint64(b[6:]), term: binary.LittleEndian.Uint64(b[14:])}
-	size := int64(binary.LittleEndian.Uint32(b[22:]))
-	if b[0] != repairVersion || size > snapshot.MaxRecord {
+	if version != repairVersion || int64(size) > snapshot.MaxRecord {
 		return q, errors.New("malformed repair request")
 	}
-	if q.argument, err = io.ReadAll(io.LimitReader(r, size)); err == nil && int64(len(q.argument)) < size {
+	if q.argument, err = io.ReadAll(io.LimitReader(r, int64(size))); err == nil && len(q.argument) < int(size) {
 		err = io.ErrUnexpectedEOF
 	}
 	return q, err

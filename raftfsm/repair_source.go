@@ -21,39 +21,36 @@ const maxRepairSessions = 8
 type repairSession struct {
 	group *Group
 	conn  io.Writer
-	watch *stallWatch
 
 	fork     *engine.Fork // nil after opPin
 	pinned   *snapshot.Pinned
 	lastWait time.Duration // uptime of the latest replyWait
 }
 
-// serveRepair answers a damaged replica's requests until it closes the connection. cancel must close the connection.
-func (g *Group) serveRepair(ctx context.Context, cancel context.CancelCauseFunc, from io.Reader, to io.Writer, watch *stallWatch) error {
+// serveRepair answers a damaged replica's requests until it closes the connection.
+func (g *Group) serveRepair(ctx *stallWatch, from io.Reader, to io.Writer) error {
 	q, err := readRepairRequest(from)
 	if err != nil {
 		return err
 	}
 	defer g.repairSessions.Add(-1)
 	if sessions := g.repairSessions.Add(1); g.opts.Repair == nil || q.shard != g.opts.Group || sessions > maxRepairSessions {
-		v := failedReply(errors.New("this replica cannot be a source now"))
-		return v.write(to)
+		return failedReply(errors.New("this replica cannot be a source now")).write(to)
 	}
-	s := &repairSession{group: g, conn: to, watch: watch}
+	s := &repairSession{group: g, conn: to}
 	defer s.close()
 	if q.op == opFork {
 		logPin := new(Export)
 		g.backupPins.pinExport(logPin, 0)
 		defer g.backupPins.unpinExport(logPin)
 	} else { // a pinned checkpoint would keep this replica from installing a snapshot
-		defer context.AfterFunc(g.exports.currentContext(), func() { cancel(errExportReplaced) })()
+		defer context.AfterFunc(g.exports.currentContext(), func() { ctx.cancel(errExportReplaced) })()
 	}
 	v := s.open(ctx, q)
 	if err := v.write(to); err != nil || v.kind != replyHave {
 		return err
 	}
 	for {
-		watch.noteProgress()
 		if q, err = readRepairRequest(from); err == io.EOF {
 			return nil
 		}
@@ -72,7 +69,7 @@ func (s *repairSession) open(ctx context.Context, q repairRequest) offerReply {
 	if cause := g.damage.cause.Load(); cause != nil && (q.op != opFork || g.damage.diverged.Load()) {
 		return offerReply{kind: replyDamaged, reason: (*cause).Error()}
 	}
-	if durable, _, _, _, _ := g.opts.Engine.Durable(); durable < q.index {
+	if g.durableIndex() < q.index {
 		g.tryCheckpoint(g.opts.Timeouts.Stall / 2) // the requester decides whether the previous checkpoint will do
 	}
 	e, err := g.opts.Repair.Engine, error(nil)
@@ -143,8 +140,7 @@ func (s *repairSession) send(write func(io.Writer) (damage, err error)) error {
 	if err := v.write(s.conn); err != nil {
 		return err
 	}
-	w := &snapshotWriter{to: s.conn, watch: s.watch, pacer: &sendPacer{step: s.group.opts.NewSendStep(false)}, isLeader: func() bool { return true }}
-	damage, err := write(w)
+	damage, err := write(&pacedWriter{to: s.conn, step: s.group.opts.NewSendStep(false)})
 	if err != nil {
 		return err
 	}
@@ -227,8 +223,6 @@ const keepAliveDivisor = 4
 func (s *repairSession) keepAlive() {
 	if now := s.group.opts.Uptime(); now-s.lastWait > s.group.opts.Timeouts.Stall/keepAliveDivisor {
 		s.lastWait = now
-		if v := (offerReply{kind: replyWait}); v.write(s.conn) == nil {
-			s.watch.noteProgress()
-		}
+		_ = offerReply{kind: replyWait}.write(s.conn)
 	}
 }

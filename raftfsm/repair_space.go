@@ -106,7 +106,7 @@ func (r *repairAttempt) verifySource(ctx context.Context, s *repairSource, minIn
 	if err := r.group.awaitLogEntry(ctx, s.index, s.term); err != nil {
 		return err
 	}
-	defer s.watch.stop()
+	defer s.conn.watch.pause()
 	return r.timed(func() error {
 		return r.stream(s, repairRequest{op: opRead, index: s.index, term: s.term}, func(from io.Reader) error {
 			_, _, err := snapshot.Verify(from)

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -66,8 +67,9 @@ func (x *Export) Index() uint64 { return x.pinned.Header().Index }
 // Write writes the checkpoint in the compact format of package snapshot, throttled by Options.NewSendStep. It
 // fails when ctx ends or the store is about to be replaced, but does not interrupt a blocked write to w.
 func (x *Export) Write(ctx context.Context, w io.Writer) error {
-	p := &sendPacer{step: x.group.opts.NewSendStep(true), hasSpareCPUs: x.group.opts.HasSpareCPUs}
-	_, err := x.pinned.WriteCompact(exportWriter{ctx, x.context, w, p})
+	o := &x.group.opts
+	w = checkedWriter{w, func() error { return cmp.Or(context.Cause(ctx), context.Cause(x.context)) }}
+	_, err := x.pinned.WriteCompact(&pacedWriter{to: w, step: o.NewSendStep(true), hasSpareCPUs: o.HasSpareCPUs})
 	return err
 }
 
@@ -89,27 +91,4 @@ func (x *Export) Close() error {
 	x.group.RenewLogLease(x.lease, x.Index())
 	x.group.backupPins.unpinExport(x)
 	return x.pinned.Close()
-}
-
-// exportWriter is a throttled writer that fails once the caller's or the export's context has ended.
-type exportWriter struct {
-	callerCtx, exportCtx context.Context
-	to                   io.Writer
-	pacer                *sendPacer
-}
-
-// HasSpareCPUs is called by snapshot.Pinned.
-func (w exportWriter) HasSpareCPUs() bool { return w.pacer.allowsConcurrency() }
-
-// Step is called by snapshot.Pinned.
-func (w exportWriter) Step() { w.pacer.step(0, w.pacer.urgent) }
-
-// Write writes one frame and then throttles.
-func (w exportWriter) Write(b []byte) (int, error) {
-	for _, ctx := range []context.Context{w.callerCtx, w.exportCtx} {
-		if ctx.Err() != nil {
-			return 0, context.Cause(ctx)
-		}
-	}
-	return w.pacer.writeFrame(b, w.to.Write)
 }

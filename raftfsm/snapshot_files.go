@@ -102,20 +102,16 @@ func (g *Group) pinFiles(ctx context.Context, v offerReply, offered offer) (*sto
 	return t, nil
 }
 
-// spaceGuard is a writer that fails if the node is short of space, or has less than minRoom. Options.ShortOfSpace alone would
-// come too late, because it counts pinned files as about to be deleted.
-type spaceGuard struct {
-	io.Writer
-	group   *Group
-	minRoom int64
-}
-
-// Write implements io.Writer.
-func (w spaceGuard) Write(b []byte) (int, error) {
-	if w.group.opts.ShortOfSpace() || w.group.opts.Files.Room() < w.minRoom {
-		return 0, errShortOfSpace
-	}
-	return w.Writer.Write(b)
+// guardSpace returns a writer that fails if the node is short of space, or has lost half of its present room. Options.ShortOfSpace
+// alone would come too late, because it counts pinned files as about to be deleted.
+func (g *Group) guardSpace(w io.Writer) io.Writer {
+	minRoom := g.opts.Files.Room() / 2
+	return checkedWriter{w, func() error {
+		if g.opts.ShortOfSpace() || g.opts.Files.Room() < minRoom {
+			return errShortOfSpace
+		}
+		return nil
+	}}
 }
 
 // duplex joins the two directions of a connection.
@@ -128,7 +124,7 @@ type duplex struct {
 func (g *Group) sendFiles(conn io.Reader, w io.Writer, t *store.Transfer, id raft.ServerID, o offer) (err error) {
 	defer func() { err = errors.Join(err, t.Close()) }()
 	o.index, o.termAtIndex = t.Meta().Index, t.Meta().Term
-	sent, err := t.Send(duplex{conn, spaceGuard{w, g, g.opts.Files.Room() / 2}})
+	sent, err := t.Send(duplex{conn, g.guardSpace(w)})
 	g.files.keepFilesUntil.Store(int64(g.opts.Uptime() + g.opts.Timeouts.Stall))
 	if errors.Is(err, store.ErrFilesUnusable) {
 		g.files.sendRecords.Store(true)
@@ -148,8 +144,7 @@ func (g *Group) sendFiles(conn io.Reader, w io.Writer, t *store.Transfer, id raf
 // logContinuesFrom reports whether the log has the entry of a checkpoint, and hence all later ones.
 func (g *Group) logContinuesFrom(index uint64) bool {
 	first, err := g.opts.Log.FirstIndex()
-	durable, _, _, _, _ := g.opts.Engine.Durable()
-	return index == durable || err == nil && first <= index
+	return index == g.durableIndex() || err == nil && first <= index
 }
 
 // deliveredOffer returns the offer of the files that a follower has got in this term, if the log continues from them.
@@ -268,8 +263,7 @@ func (g *Group) receiveFiles(from io.Reader, to io.Writer, o offer) error {
 	}
 	g.files.received.Store(true)
 	defer f.OnReceived(path, meta.Index, meta.Term)
-	v := offerReply{kind: replyReopening, term: o.term, index: meta.Index}
-	return v.write(to)
+	return offerReply{kind: replyReopening, term: o.term, index: meta.Index}.write(to)
 }
 
 // discardFiles removes the files of earlier transfers. The caller holds the receiveSlot.

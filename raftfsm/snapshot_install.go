@@ -1,7 +1,7 @@
 package raftfsm
 
 import (
-	"bytes"
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -70,37 +70,28 @@ func (g *Group) ServeSnapshot(conn io.ReadWriteCloser) {
 		return
 	}
 	defer g.tasks.Done()
-	ctx, cancel := context.WithCancelCause(g.context)
-	defer cancel(nil)
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	watch := newStallWatch(g.opts.Timeouts.Stall, cancel)
-	defer watch.stop()
-	var version [1]byte
-	if _, err := io.ReadFull(conn, version[:]); err != nil {
-		return
-	}
-	request := io.MultiReader(bytes.NewReader(version[:]), conn)
-	if version[0] == repairVersion {
-		if err := g.serveRepair(ctx, cancel, request, conn, watch); err != nil && ctx.Err() == nil {
+	watch := newStallWatch(g.context, g.opts.Timeouts.Stall)
+	defer watch.end()
+	watched := watch.attach(conn)
+	from := bufio.NewReader(watched)
+	switch version, err := from.Peek(1); {
+	case err != nil:
+	case version[0] == repairVersion:
+		if err := g.serveRepair(watch, from, watched); err != nil && watch.Err() == nil {
 			g.opts.Logger.Warn("failed to send records to a damaged replica", "shard", g.opts.Group, "error", err)
 		}
-		return
-	}
-	if version[0] == entriesVersion {
-		if err := g.serveEntries(request, conn, watch); err != nil && ctx.Err() == nil {
+	case version[0] == entriesVersion:
+		if err := g.serveEntries(from, watched); err != nil && watch.Err() == nil {
 			g.opts.Logger.Warn("failed to send log entries to a damaged replica", "shard", g.opts.Group, "error", err)
 		}
-		return
-	}
-	o, err := readOffer(request)
-	if err == nil {
-		err = g.receiveSnapshot(ctx, conn, o, watch)
-	}
-	if err != nil {
-		if cause := context.Cause(ctx); cause != nil {
-			err = errors.Join(cause, err)
+	default:
+		o, err := readOffer(from)
+		if err == nil {
+			err = g.receiveSnapshot(from, watched, o)
 		}
-		g.opts.Logger.Warn("failed to receive a snapshot", "shard", g.opts.Group, "index", o.index, "error", err)
+		if err != nil {
+			g.opts.Logger.Warn("failed to receive a snapshot", "shard", g.opts.Group, "index", o.index, "error", watch.explain(err))
+		}
 	}
 }
 
@@ -118,19 +109,16 @@ func (g *Group) beginTask() bool {
 
 // receiveSnapshot replies to an offer and, if the snapshot is needed, stages and installs it and replies with the
 // result. If staging fails it sends no reply, because the sender may still be writing.
-func (g *Group) receiveSnapshot(ctx context.Context, conn io.ReadWriteCloser, o offer, watch *stallWatch) error {
+func (g *Group) receiveSnapshot(from *bufio.Reader, conn watchedConn, o offer) error {
 	if o.shard != g.opts.Group {
-		v := failedReply(fmt.Errorf("a snapshot of shard %d was sent to shard %d", o.shard, g.opts.Group))
-		return v.write(conn)
+		return failedReply(fmt.Errorf("a snapshot of shard %d was sent to shard %d", o.shard, g.opts.Group)).write(conn)
 	}
 	if g.areFilesArriving() {
-		v := failedReply(errInstallInProgress)
-		return v.write(conn)
+		return failedReply(errInstallInProgress).write(conn)
 	}
 	release, ok := g.receiveSlot.acquire(o.term, func() { _ = conn.Close() })
 	if !ok {
-		v := failedReply(errInstallInProgress)
-		return v.write(conn)
+		return failedReply(errInstallInProgress).write(conn)
 	}
 	defer release()
 	v := g.evaluateOffer(o)
@@ -145,14 +133,12 @@ func (g *Group) receiveSnapshot(ctx context.Context, conn io.ReadWriteCloser, o 
 	g.isCopying.Store(true)
 	defer g.isCopying.Store(false)
 	g.copyBegun.Store(int64(g.opts.Uptime()))
-	var from io.Reader = &watchedReader{conn, watch}
-	var first [1]byte
-	if _, err := io.ReadFull(from, first[:]); err == io.EOF { // the sender has decided against a copy
+	first, err := from.Peek(1)
+	if err == io.EOF { // the sender has decided against a copy
 		return nil
 	} else if err != nil {
 		return err
 	}
-	from = io.MultiReader(bytes.NewReader(first[:]), from)
 	if v.reason == store.TransferMagic && first[0] == v.reason[0] {
 		return g.receiveFiles(from, conn, o)
 	}
@@ -169,26 +155,13 @@ func (g *Group) receiveSnapshot(ctx context.Context, conn io.ReadWriteCloser, o 
 		err := fmt.Errorf("the snapshot is at index %d, term %d, but index %d, term %d was offered", h.Index, h.Term, o.index, o.termAtIndex)
 		return errors.Join(err, staged.Discard())
 	}
-	watch.stop() // the remaining steps do not depend on the sender
-	v = g.installSnapshot(ctx, o, staged)
+	conn.watch.pause() // the remaining steps do not depend on the sender
+	v = g.installSnapshot(conn.watch, o, staged)
 	err = staged.Discard()
 	if v.kind == replyFailed {
 		err = errors.Join(errors.New(v.reason), err)
 	}
 	return errors.Join(err, v.write(conn))
-}
-
-// watchedReader reports each read as progress to a stallWatch.
-type watchedReader struct {
-	from  io.Reader
-	watch *stallWatch
-}
-
-// Read implements io.Reader.
-func (r *watchedReader) Read(b []byte) (int, error) {
-	n, err := r.from.Read(b)
-	r.watch.noteProgress()
-	return n, err
 }
 
 // evaluateOffer compares an offer with the persisted term, the store and the log. The reply rejects a stale sender,

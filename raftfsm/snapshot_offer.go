@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -32,30 +31,19 @@ type offer struct {
 	termAtIndex uint64
 }
 
-func (o *offer) write(w io.Writer) error {
-	b := []byte{offerVersion}
-	b = binary.LittleEndian.AppendUint32(b, o.shard)
-	for _, v := range []uint64{o.term, o.index, o.termAtIndex} {
-		b = binary.LittleEndian.AppendUint64(b, v)
-	}
-	_, err := w.Write(b)
+func (o offer) write(w io.Writer) error {
+	_, err := w.Write(encodeFields(uint8(offerVersion), o.shard, o.term, o.index, o.termAtIndex))
 	return err
 }
 
 // readOffer reads an offer. It fails if the offer has an unknown version.
 func readOffer(r io.Reader) (o offer, err error) {
-	var b [offerSize]byte
-	if _, err := io.ReadFull(r, b[:]); err != nil {
-		return o, err
+	var version uint8
+	err = readFields(r, offerSize, &version, &o.shard, &o.term, &o.index, &o.termAtIndex)
+	if err == nil && version != offerVersion {
+		return offer{}, fmt.Errorf("the snapshot offer has version %d, but this release supports version %d", version, offerVersion)
 	}
-	if b[0] != offerVersion {
-		return o, fmt.Errorf("the snapshot offer has version %d, but this release supports version %d", b[0], offerVersion)
-	}
-	o.shard = binary.LittleEndian.Uint32(b[1:])
-	o.term = binary.LittleEndian.Uint64(b[5:])
-	o.index = binary.LittleEndian.Uint64(b[13:])
-	o.termAtIndex = binary.LittleEndian.Uint64(b[21:])
-	return o, nil
+	return o, err
 }
 
 // Kinds of offerReply.
@@ -80,28 +68,24 @@ type offerReply struct {
 func failedReply(err error) offerReply { return offerReply{kind: replyFailed, reason: err.Error()} }
 
 // write sends the reply, with its reason truncated to maxReasonBytes.
-func (v *offerReply) write(w io.Writer) error {
+func (v offerReply) write(w io.Writer) error {
 	reason := v.reason[:min(len(v.reason), maxReasonBytes)]
-	b := []byte{v.kind}
-	b = binary.LittleEndian.AppendUint64(b, v.term)
-	b = binary.LittleEndian.AppendUint64(b, v.index)
-	b = binary.LittleEndian.AppendUint16(b, uint16(len(reason)))
-	_, err := w.Write(append(b, reason...))
+	_, err := w.Write(encodeFields(v.kind, v.term, v.index, uint16(len(reason)), []byte(reason)))
 	return err
 }
 
 func readOfferReply(r io.Reader) (v offerReply, err error) {
-	var b [1 + 8 + 8 + 2]byte
-	if _, err := io.ReadFull(r, b[:]); err != nil {
+	var length uint16
+	if err := readFields(r, 1+8+8+2, &v.kind, &v.term, &v.index, &length); err != nil {
 		return v, err
 	}
-	reason := make([]byte, binary.LittleEndian.Uint16(b[17:]))
-	if len(reason) > maxReasonBytes {
-		return v, errors.New("the reason in a snapshot reply is too long")
+	if length > maxReasonBytes {
+		return offerReply{}, errors.New("the reason in a snapshot reply is too long")
 	}
+	reason := make([]byte, length)
 	if _, err := io.ReadFull(r, reason); err != nil {
-		return v, err
+		return offerReply{}, err
 	}
-	v = offerReply{kind: b[0], term: binary.LittleEndian.Uint64(b[1:]), index: binary.LittleEndian.Uint64(b[9:]), reason: string(reason)}
+	v.reason = string(reason)
 	return v, nil
 }

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"io"
 	"sync/atomic"
 	"time"
 )
@@ -20,8 +21,9 @@ const (
 	maxApplyThrottle  = 30 * time.Second // after an install
 )
 
-// sendPacer throttles the frames of a snapshot.
-type sendPacer struct {
+// pacedWriter throttles the frames of a snapshot.
+type pacedWriter struct {
+	to             io.Writer
 	step           func(bytes int, urgent bool)
 	hasSpareCPUs   func() bool // may be nil
 	checkUrgent    func() bool // reports whether the log retained for the follower is growing too large; may be nil
@@ -29,20 +31,23 @@ type sendPacer struct {
 	uncheckedBytes int         // bytes written since checkUrgent was called
 }
 
-// writeFrame writes a frame and then throttles.
-func (p *sendPacer) writeFrame(b []byte, write func([]byte) (int, error)) (int, error) {
-	n, err := write(b)
-	if p.uncheckedBytes += n; p.uncheckedBytes >= urgencyCheckBytes {
-		p.uncheckedBytes, p.urgent = 0, p.checkUrgent != nil && p.checkUrgent()
+// Write writes a frame and then throttles.
+func (w *pacedWriter) Write(b []byte) (int, error) {
+	n, err := w.to.Write(b)
+	if w.uncheckedBytes += n; w.uncheckedBytes >= urgencyCheckBytes {
+		w.uncheckedBytes, w.urgent = 0, w.checkUrgent != nil && w.checkUrgent()
 	}
 	if err == nil {
-		p.step(n, p.urgent)
+		w.step(n, w.urgent)
 	}
 	return n, err
 }
 
-// allowsConcurrency reports whether several frames may be compressed at a time.
-func (p *sendPacer) allowsConcurrency() bool { return p.hasSpareCPUs != nil && p.hasSpareCPUs() }
+// HasSpareCPUs reports to snapshot.Pinned whether several frames may be compressed at a time.
+func (w *pacedWriter) HasSpareCPUs() bool { return w.hasSpareCPUs != nil && w.hasSpareCPUs() }
+
+// Step is called by snapshot.Pinned during the work on a frame.
+func (w *pacedWriter) Step() { w.step(0, w.urgent) }
 
 // applyPacer throttles applying entries on a follower that has just installed a snapshot.
 type applyPacer struct {
@@ -71,9 +76,9 @@ func (p *applyPacer) step() {
 	p.pace()
 }
 
-// newSendPacer returns a pacer for sending the snapshot at index.
-func (g *Group) newSendPacer(index uint64) *sendPacer {
-	return &sendPacer{step: g.opts.NewSendStep(false), hasSpareCPUs: g.opts.HasSpareCPUs, checkUrgent: func() bool { return g.isCatchUpUrgent(index) }}
+// newSnapshotWriter returns the writer for sending the snapshot at index to a follower.
+func (g *Group) newSnapshotWriter(to io.Writer, index uint64) *pacedWriter {
+	return &pacedWriter{to: to, step: g.opts.NewSendStep(false), hasSpareCPUs: g.opts.HasSpareCPUs, checkUrgent: func() bool { return g.isCatchUpUrgent(index) }}
 }
 
 // isCatchUpUrgent reports whether the log after index exceeds a quarter of its limit, so that a follower at

@@ -16,7 +16,7 @@ import (
 
 func TestSnapshotIsThrottledUnlessTheLogGrowsTooLong(t *testing.T) {
 	paces, urgent := 0, false
-	p := &sendPacer{step: func(_ int, urgent bool) {
+	p := &pacedWriter{to: io.Discard, step: func(_ int, urgent bool) {
 		if !urgent {
 			paces++
 		}
@@ -24,12 +24,13 @@ func TestSnapshotIsThrottledUnlessTheLogGrowsTooLong(t *testing.T) {
 	frame := make([]byte, urgencyCheckBytes)
 	for _, urgent = range []bool{false, true, false} {
 		paces = 0
-		if n, err := p.writeFrame(frame, io.Discard.Write); n != len(frame) || err != nil || (paces == 0) != urgent {
+		if n, err := p.Write(frame); n != len(frame) || err != nil || (paces == 0) != urgent {
 			t.Errorf("urgent %t: wrote %d bytes with the error %v, and paced %d times", urgent, n, err, paces)
 		}
 	}
 	paces = 0
-	if _, err := p.writeFrame(frame, func([]byte) (int, error) { return 0, io.ErrClosedPipe }); !errors.Is(err, io.ErrClosedPipe) || paces != 0 {
+	p.to = checkedWriter{io.Discard, func() error { return io.ErrClosedPipe }}
+	if _, err := p.Write(frame); !errors.Is(err, io.ErrClosedPipe) || paces != 0 {
 		t.Errorf("a failed write: got the error %v and %d paces, want its error and none", err, paces)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -63,9 +62,6 @@ var errDeposed = errors.New("this node no longer leads the shard")
 // Transport.InstallSnapshot would.
 func (g *Group) sendSnapshot(i *instance, id raft.ServerID, to raft.ServerAddress, q *raft.InstallSnapshotRequest,
 	a *raft.InstallSnapshotResponse, x *openCheckpoint) error {
-	if g.opts.DialSnapshot == nil {
-		return errors.New("this node cannot send snapshots")
-	}
 	log := g.opts.Logger.With("shard", g.opts.Group, "follower", id, "index", x.meta.Index)
 	log.Info("the follower needs a snapshot")
 	if isSoleVoter(x.meta.Configuration, id) {
@@ -76,26 +72,18 @@ func (g *Group) sendSnapshot(i *instance, id raft.ServerID, to raft.ServerAddres
 	f := g.followers.get(id)
 	f.update(func(p *progress) { p.snapshotsInFlight++ })
 	defer f.update(func(p *progress) { p.snapshotsInFlight-- })
-	ctx, cancel := context.WithCancelCause(i.context)
-	defer cancel(nil)
-	watch := newStallWatch(g.opts.Timeouts.Stall, cancel)
-	defer watch.stop()
+	watch := newStallWatch(i.context, g.opts.Timeouts.Stall)
+	defer watch.end()
 	var v offerReply
 	var err error
 	if _, ok := g.deliveredOffer(id, q.Term); !ok {
-		w := &snapshotWriter{watch: watch, pacer: g.newSendPacer(x.meta.Index), isLeader: func() bool {
-			return i.raft.State() == raft.Leader && i.raft.CurrentTerm() == q.Term
-		}}
-		v, err = g.runSendProtocol(ctx, id, to, w, offer{shard: g.opts.Group, term: q.Term, index: x.meta.Index, termAtIndex: x.meta.Term}, x)
+		v, err = g.runSendProtocol(i, watch, id, to, offer{shard: g.opts.Group, term: q.Term, index: x.meta.Index, termAtIndex: x.meta.Term}, x)
 	}
 	if o, ok := g.deliveredOffer(id, q.Term); ok && err == nil {
 		watch.noteProgress()
-		v, err = g.awaitReopening(ctx, id, to, o, x)
+		v, err = g.awaitReopening(watch, id, to, o, x)
 	}
-	if cause := context.Cause(ctx); err != nil && cause != nil {
-		err = errors.Join(cause, err)
-	}
-	if err == nil {
+	if err = watch.explain(err); err == nil {
 		err = g.handleOfferReply(v, q, a, x, id)
 	}
 	if err != nil {
@@ -106,18 +94,23 @@ func (g *Group) sendSnapshot(i *instance, id raft.ServerID, to raft.ServerAddres
 	return nil
 }
 
-// runSendProtocol connects w to the follower, and sends the offer and, if the follower requests it, the snapshot. It returns
+// runSendProtocol connects to the follower, and sends the offer and, if the follower requests it, the snapshot. It returns
 // the follower's last reply.
-func (g *Group) runSendProtocol(ctx context.Context, id raft.ServerID, to raft.ServerAddress, w *snapshotWriter, o offer,
+func (g *Group) runSendProtocol(i *instance, watch *stallWatch, id raft.ServerID, to raft.ServerAddress, o offer,
 	x *openCheckpoint) (v offerReply, err error) {
-	conn, err := g.opts.DialSnapshot(ctx, id, to)
+	dialed, err := g.opts.DialSnapshot(watch, id, to)
 	if err != nil {
 		return v, fmt.Errorf("reach the follower: %w", err)
 	}
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	conn := watch.attach(dialed)
 	defer conn.Close()
-	w.to = conn
-	if err := o.write(w); err != nil {
+	whileLeading := checkedWriter{conn, func() error {
+		if i.raft.State() != raft.Leader || i.raft.CurrentTerm() != o.term {
+			return errDeposed
+		}
+		return nil
+	}}
+	if err := o.write(whileLeading); err != nil {
 		return v, fmt.Errorf("offer a snapshot: %w", err)
 	}
 	if v, err = readOfferReply(conn); err != nil || v.kind != replySend {
@@ -127,17 +120,16 @@ func (g *Group) runSendProtocol(ctx context.Context, id raft.ServerID, to raft.S
 		return offerReply{kind: replyHave, term: v.term, index: v.index}, nil
 	}
 	g.needs.endInheritedCopy()
-	files, err := g.pinFiles(ctx, v, o)
+	files, err := g.pinFiles(watch, v, o)
 	if files != nil {
-		w.isLeader = func() bool { return true } // no other replica has these files
-		err = g.sendFiles(conn, w, files, id, o)
+		err = g.sendFiles(conn, g.newSnapshotWriter(conn, o.index), files, id, o) // even if deposed: no other replica has these files
 	} else if err == nil {
-		_, err = x.pinned.Write(w)
+		_, err = x.pinned.Write(g.newSnapshotWriter(whileLeading, o.index))
 	}
 	if err != nil {
 		return v, fmt.Errorf("send a snapshot: %w", err)
 	}
-	w.watch.noteProgress()
+	watch.noteProgress()
 	if v, err = readOfferReply(conn); err == nil && v.kind == replySend {
 		err = errors.New("the follower requested the snapshot twice")
 	}
@@ -209,42 +201,3 @@ func (g *Group) handleOfferReply(v offerReply, q *raft.InstallSnapshotRequest, a
 	}
 	return fmt.Errorf("the follower sent a reply of unknown kind %d", v.kind)
 }
-
-// snapshotWriter is a throttled writer that fails once this node no longer leads.
-type snapshotWriter struct {
-	to       io.Writer
-	watch    *stallWatch
-	pacer    *sendPacer
-	isLeader func() bool
-}
-
-// HasSpareCPUs is called by snapshot.Pinned.
-func (w *snapshotWriter) HasSpareCPUs() bool { return w.pacer.allowsConcurrency() }
-
-// Step is called by snapshot.Pinned.
-func (w *snapshotWriter) Step() { w.pacer.step(0, w.pacer.urgent) }
-
-// Write writes one frame, throttles, and reports progress to the stallWatch.
-func (w *snapshotWriter) Write(b []byte) (int, error) {
-	if !w.isLeader() {
-		return 0, errDeposed
-	}
-	n, err := w.pacer.writeFrame(b, w.to.Write)
-	w.watch.noteProgress()
-	return n, err
-}
-
-// stallWatch cancels a context when no progress is reported within a timeout.
-type stallWatch struct {
-	timer   *time.Timer
-	timeout time.Duration
-}
-
-func newStallWatch(timeout time.Duration, cancel context.CancelCauseFunc) *stallWatch {
-	return &stallWatch{timeout: timeout, timer: time.AfterFunc(timeout, func() {
-		cancel(fmt.Errorf("no progress for %v", timeout))
-	})}
-}
-
-func (w *stallWatch) noteProgress() { w.timer.Reset(w.timeout) }
-func (w *stallWatch) stop()         { w.timer.Stop() }

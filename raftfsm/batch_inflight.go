@@ -20,7 +20,6 @@ import (
 type inFlight struct {
 	// maximum number of registered proposals
 	limit int
-	empty chan struct{} // closed once the registry is closed and nothing is in flight
 
 	// See batch_term.go.
 	appliedTerm  atomic.Uint64 // of the latest applied entry
@@ -34,9 +33,9 @@ type inFlight struct {
 		barriers        int // barriers and configuration changes in flight
 		refused         []refusal
 		closed          bool
-		paused          bool          // Raft is being restarted, for example to install a snapshot
-		idle            chan struct{} // while paused: closed and set to nil once nothing is in flight
-		refusalsStopped bool          // refused proposals are no longer collected
+		paused          bool      // Raft is being restarted, for example to install a snapshot
+		idle            broadcast // nothing is in flight
+		refusalsStopped bool      // refused proposals are no longer collected
 	}
 }
 
@@ -64,7 +63,7 @@ type watchedFuture struct {
 }
 
 func newInFlight(limit int) *inFlight {
-	f := &inFlight{limit: limit, empty: make(chan struct{}), wakeReaper: make(chan struct{}, 1)}
+	f := &inFlight{limit: limit, wakeReaper: make(chan struct{}, 1)}
 	f.mu.byNumber = make(map[uint64]pendingProposal, limit)
 	return f
 }
@@ -209,59 +208,46 @@ func (f *inFlight) close() {
 	defer f.mu.Unlock()
 	f.mu.closed = true
 	f.unbindLocked()
-	f.signalIfEmptyLocked()
 }
 
-// pause rejects new barriers and proposals, the latter with ErrNotLeader, until resume. The returned channel is closed
-// once nothing is in flight.
-func (f *inFlight) pause() (idle <-chan struct{}) {
+// pause rejects new barriers and proposals, the latter with ErrNotLeader, until resume.
+func (f *inFlight) pause() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	c := make(chan struct{})
-	f.mu.paused, f.mu.idle = true, c
+	f.mu.paused = true
 	f.unbindLocked()
-	f.signalIfEmptyLocked()
-	return c
 }
 
 func (f *inFlight) resume() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mu.paused, f.mu.idle = false, nil
+	f.mu.paused = false
 }
 
-// signalIfEmptyLocked wakes the callers of pause and waitEmpty if nothing is in flight.
+// signalIfEmptyLocked wakes the caller of waitEmpty if nothing is in flight.
 func (f *inFlight) signalIfEmptyLocked() {
-	if len(f.mu.byNumber) > 0 || f.mu.barriers > 0 {
-		return
-	}
-	if f.mu.idle != nil {
-		close(f.mu.idle)
-		f.mu.idle = nil
-	}
-	if !f.mu.closed {
-		return
-	}
-	select {
-	case <-f.empty:
-	default:
-		close(f.empty)
+	if len(f.mu.byNumber)+f.mu.barriers == 0 {
+		f.mu.idle.notify()
 	}
 }
 
-// waitEmpty waits, after close, until nothing is in flight. It fails only if ctx ends while something still is.
+// waitEmpty waits, after close or pause, until nothing is in flight. It fails only if ctx ends while something still is.
 func (f *inFlight) waitEmpty(ctx context.Context) error {
-	select {
-	case <-f.empty:
-		return nil
-	case <-ctx.Done():
+	for {
+		f.mu.Lock()
+		batches, barriers, idle := len(f.mu.byNumber), f.mu.barriers, f.mu.idle.next()
+		f.mu.Unlock()
+		switch {
+		case batches+barriers == 0:
+			return nil
+		case ctx.Err() != nil:
+			return fmt.Errorf("%d batches and %d barriers or configuration changes are in flight: %w", batches, barriers, context.Cause(ctx))
+		}
+		select {
+		case <-idle:
+		case <-ctx.Done():
+		}
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if len(f.mu.byNumber)+f.mu.barriers == 0 {
-		return nil
-	}
-	return fmt.Errorf("%d batches and %d barriers or configuration changes in flight: %w", len(f.mu.byNumber), f.mu.barriers, context.Cause(ctx))
 }
 
 // len returns the number of registered proposals, including expired ones that Raft may still hold.

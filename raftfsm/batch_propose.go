@@ -123,11 +123,3 @@ func (g *Group) submitToRaft(s sealedBatch) {
 	future := g.raft().ApplyLog(s.raftLog(), 0)
 	g.inFlight.setFuture(s.number, future)
 }
-
-// wakeUp signals a channel of capacity one without blocking.
-func wakeUp(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}

@@ -36,7 +36,7 @@ type campaign struct {
 		lock.Leaf
 		request    *raft.RequestPreVoteRequest // of Raft's latest round, which sends the same to all voters
 		yieldUntil time.Duration               // by Patience.Running
-		changed    chan struct{}               // if not nil, it is closed when waiting requests should check again
+		changed    broadcast                   // waiting requests should check again
 	}
 }
 
@@ -46,7 +46,7 @@ func (c *campaign) begin(q *raft.RequestPreVoteRequest) {
 	defer c.mu.Unlock()
 	if c.mu.request != q {
 		c.mu.request = q
-		c.notifyLocked()
+		c.mu.changed.notify()
 	}
 }
 
@@ -54,24 +54,14 @@ func (c *campaign) begin(q *raft.RequestPreVoteRequest) {
 func (c *campaign) retry() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.notifyLocked()
-}
-
-func (c *campaign) notifyLocked() {
-	if c.mu.changed != nil {
-		close(c.mu.changed)
-		c.mu.changed = nil
-	}
+	c.mu.changed.notify()
 }
 
 // watch reports whether q is the latest request, and returns a channel that is closed when q should check again.
 func (c *campaign) watch(q *raft.RequestPreVoteRequest) (isLatest bool, changed <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.changed == nil {
-		c.mu.changed = make(chan struct{})
-	}
-	return c.mu.request == q, c.mu.changed
+	return c.mu.request == q, c.mu.changed.next()
 }
 
 func (c *campaign) yieldUntil() time.Duration {
@@ -171,7 +161,7 @@ func (g *Group) reviewPreVote(q *raft.RequestPreVoteRequest, granted bool) bool 
 	isBetter := mayWin && own != nil && own.Term > term && compareCandidates(g.opts.Group, own, q) < 0
 	if isBetter {
 		loss.invited.Store(true)
-		c.notifyLocked()
+		c.mu.changed.notify()
 	}
 	isTaken := q.Term <= term // by an election that has begun
 	if g.quickElectionLeft(loss) > 0 && (isBetter || isTaken) {

@@ -47,7 +47,7 @@ type follower struct {
 	mu struct {
 		lock.Leaf
 		progress  progress
-		contacted chan struct{} // if not nil, it is closed at the next contact, or when the follower is removed
+		contacted broadcast // at each contact, and when the follower is removed
 	}
 }
 

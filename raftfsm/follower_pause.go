@@ -159,21 +159,14 @@ func (s *followerSet) noteAppend(last uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.lastAppended = last
-	s.signalAppendLocked()
+	s.mu.appended.notify()
 }
 
 // endIdlePauses makes Raft repeat the commit index soon.
 func (s *followerSet) endIdlePauses() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.signalAppendLocked()
-}
-
-func (s *followerSet) signalAppendLocked() {
-	if s.mu.appended != nil {
-		close(s.mu.appended)
-		s.mu.appended = nil
-	}
+	s.mu.appended.notify()
 }
 
 // appendedAfter returns a channel that is closed once Raft has begun to store an entry after index, or by endIdlePauses.
@@ -185,10 +178,7 @@ func (s *followerSet) appendedAfter(index uint64) <-chan struct{} {
 		close(past)
 		return past
 	}
-	if s.mu.appended == nil {
-		s.mu.appended = make(chan struct{})
-	}
-	return s.mu.appended
+	return s.mu.appended.next()
 }
 
 // Expedite makes the leader send entries to all voters without delay for the next second. It is meant for clients that

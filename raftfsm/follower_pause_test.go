@@ -173,9 +173,7 @@ func TestLearnerReplicationIsDelayedDuringCatchUp(t *testing.T) {
 	}
 	want(false, "b", 1) // no replica is catching up
 	x := &openCheckpoint{}
-	if err := n.group.pins.pinCheckpoint(x, func() (uint64, error) { return 1, nil }); err != nil {
-		t.Fatal(err)
-	}
+	n.group.pins.set(x, 1)
 	want(true, "b", 1)
 	want(true, "b", maxCaughtUpLag-1)
 	want(true, "b", maxCaughtUpLag) // the learner lags
@@ -186,7 +184,7 @@ func TestLearnerReplicationIsDelayedDuringCatchUp(t *testing.T) {
 	want(false, "a", 1) // a voter
 	want(false, "c", 1)
 	n.group.followers.get("b").pinLog(1)
-	n.group.pins.unpinCheckpoint(x)
+	n.group.pins.remove(x)
 	want(true, "b", 1)
 	n.group.followers.get("b").pinLog(0)
 	want(false, "b", 1)

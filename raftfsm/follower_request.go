@@ -74,20 +74,15 @@ const maxContactWait = time.Minute
 func (f *follower) awaitContact(ctx context.Context, contacts uint64) {
 	f.mu.Lock()
 	over := f.mu.progress.contacts > contacts || f.mu.progress.state() == stateRemoved
-	if !over && f.mu.contacted == nil {
-		f.mu.contacted = make(chan struct{})
-	}
-	contacted := f.mu.contacted
+	contacted := f.mu.contacted.next()
 	f.mu.Unlock()
 	if over {
 		return
 	}
-	bound := time.NewTimer(maxContactWait)
-	defer bound.Stop()
 	select {
 	case <-contacted:
 	case <-ctx.Done():
-	case <-bound.C:
+	case <-time.After(maxContactWait):
 	}
 }
 
@@ -96,8 +91,5 @@ func (f *follower) noteContact() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.progress.contacts++
-	if f.mu.contacted != nil {
-		close(f.mu.contacted)
-		f.mu.contacted = nil
-	}
+	f.mu.contacted.notify()
 }

@@ -163,10 +163,8 @@ func TestSecondCopyIsNotPausedDuringAJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, voter, learner := voterAndLearner(t, time.Millisecond, true)
 		x := &openCheckpoint{}
-		if err := voter.group.pins.pinCheckpoint(x, func() (uint64, error) { return 1, nil }); err != nil {
-			t.Fatal(err)
-		}
-		defer voter.group.pins.unpinCheckpoint(x)
+		voter.group.pins.set(x, 1)
+		defer voter.group.pins.remove(x)
 		wantTwoCopies(t, voter, learner, "joining")
 	})
 }

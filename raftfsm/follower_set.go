@@ -32,8 +32,8 @@ type followerSet struct {
 
 	mu struct {
 		lock.Leaf
-		lastAppended uint64        // the last index of Raft's latest append, which may be in progress or have failed
-		appended     chan struct{} // if not nil, it is closed at the next append
+		lastAppended uint64 // the last index of Raft's latest append, which may be in progress or have failed
+		appended     broadcast
 	}
 }
 

@@ -17,7 +17,7 @@ type Group struct {
 	opts          Options
 	running       atomic.Pointer[instance] // the current Raft instance; never nil once Open has returned
 	leaderChanges chan bool                // Raft's NotifyCh; any value makes watchLeadership check again
-	pins          checkpointPins
+	pins          logPins                  // of the checkpoints that are being sent; those of followers that catch up are in their progress
 	archive       atomic.Pointer[archivePin]
 	copyBegun     atomic.Int64 // uptime when the latest snapshot or repair began to arrive
 	backupPins    backupPins
@@ -75,7 +75,7 @@ type Group struct {
 	}
 	serving struct {
 		lock.Leaf
-		changed chan struct{} // closed and replaced whenever CanRead may have changed
+		changed broadcast // whenever CanRead may have changed
 	}
 }
 
@@ -99,7 +99,6 @@ func newGroup(o Options) *Group {
 		g.clock.useOffsets(o.ClockCorrections, g.readLogTail())
 	}
 	g.wakeReaper = g.inFlight.wakeReaper
-	g.serving.changed = make(chan struct{})
 	g.damage.wakeRepair, g.damage.wakeHandover = make(chan struct{}, 1), make(chan struct{}, 1)
 	g.gate.submit, g.gate.now = g.submitToRaft, o.Uptime
 	g.context, g.cancel = context.WithCancel(context.Background())
@@ -130,7 +129,7 @@ func Open(o Options) (*Group, error) {
 	g.setUpWatch()
 	g.sentry.goroutines.Go(g.sentry.receiveLoop)
 	if err == nil && o.TakeOver {
-		err = takeOver(&g.opts)
+		err = takeOver(&g.opts, raft.Server{ID: o.ID, Address: o.Transport.LocalAddr()})
 	}
 	if err == nil {
 		err = g.startInstance(false, nil)

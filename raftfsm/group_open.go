@@ -150,3 +150,15 @@ func stableUint64(s raft.StableStore, key []byte) (uint64, error) {
 	}
 	return v, nil
 }
+
+// raiseTerm stores term if it is higher than the stored one.
+func raiseTerm(s raft.StableStore, term uint64) error {
+	current, err := stableUint64(s, keyCurrentTerm)
+	if err != nil || current >= term {
+		return err
+	}
+	if err := s.SetUint64(keyCurrentTerm, term); err != nil {
+		return fmt.Errorf("raise the term: %w", err)
+	}
+	return nil
+}

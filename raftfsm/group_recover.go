@@ -73,13 +73,8 @@ func Inspect(e Engine, log Log, stable raft.StableStore) (r Remains, err error) 
 	return r, err
 }
 
-// takeOver makes this replica the only member and voter of its group. It must be called before Raft starts.
-func takeOver(o *Options) error {
-	return takeOverAs(o, raft.Server{ID: o.ID, Address: o.Transport.LocalAddr()})
-}
-
-// takeOverAs implements takeOver for a replica with the given ID and address.
-func takeOverAs(o *Options, self raft.Server) error {
+// takeOver makes the replica self the only member and voter of its group. It must be called before Raft starts.
+func takeOver(o *Options, self raft.Server) error {
 	lost, err := reconcile(o)
 	if err != nil {
 		return err
@@ -113,14 +108,10 @@ func takeOverAs(o *Options, self raft.Server) error {
 // TakeOverClosed makes a closed replica the only member and voter of its group, in a term after minTerm. Of o, it uses Group,
 // Engine, Log, Stable, Sync and Logger. It is idempotent.
 func TakeOverClosed(o Options, self raft.Server, minTerm uint64) error {
-	current, err := stableUint64(o.Stable, keyCurrentTerm)
-	if err != nil {
+	if err := raiseTerm(o.Stable, minTerm); err != nil {
 		return err
 	}
-	if err := o.Stable.SetUint64(keyCurrentTerm, max(current, minTerm)); err != nil {
-		return fmt.Errorf("raise the term: %w", err)
-	}
-	if err := takeOverAs(&o, self); err != nil {
+	if err := takeOver(&o, self); err != nil {
 		return err
 	}
 	return o.Stable.SetUint64(keyLogLost, 0) // no leader could end an abstention
@@ -137,17 +128,8 @@ func Adopt(e Engine, log Log, stable raft.StableStore, sync func() error) error 
 	if err != nil {
 		return fmt.Errorf("last index of the log: %w", err)
 	}
-	current, err := stableUint64(stable, keyCurrentTerm)
-	if err != nil {
+	if err := raiseTerm(stable, term); err != nil || last >= index {
 		return err
-	}
-	if current < term {
-		if err := stable.SetUint64(keyCurrentTerm, term); err != nil {
-			return fmt.Errorf("raise the term: %w", err)
-		}
-	}
-	if last >= index {
-		return nil
 	}
 	if err := log.Reset(index, term); err != nil {
 		return fmt.Errorf("begin the log at the checkpoint at %d: %w", index, err)

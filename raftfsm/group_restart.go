@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/hashicorp/raft"
@@ -9,28 +10,23 @@ import (
 
 // restart drains the proposals in flight, stops Raft, calls between, and starts a new Raft instance from the log and
 // the store. The new instance applies entries with the pacer that between returns, if any. During the restart proposals
-// fail with ErrNotLeader. The caller holds restartMu. An error means either that between was not called, or that the
-// new instance failed to start, which is fatal.
-func (g *Group) restart(ctx context.Context, between func(old *instance) *applyPacer) error {
+// fail with ErrNotLeader. The caller holds restartMu. An error is that of between, which may be nil, or means that
+// between was not called, or that the new instance failed to start, which is fatal.
+func (g *Group) restart(ctx context.Context, between func(old *instance) (*applyPacer, error)) error {
 	old := g.running.Load()
 	old.judge.restarting.Store(true)
 	defer old.judge.restarting.Store(false)
 	_, resumeDirect := g.gate.suspendDirect() // the session counts as in flight until it has ended
 	defer resumeDirect()
-	idle := g.inFlight.pause()
+	g.inFlight.pause()
 	defer func() {
 		g.inFlight.resume()
-		select {
-		case g.leaderChanges <- false: // make watchLeadership check again
-		default:
-		}
+		wakeUp(g.leaderChanges) // make watchLeadership check again
 	}()
 	g.gate.reset()
 	wakeUp(g.wakeReaper)
-	select {
-	case <-idle:
-	case <-ctx.Done():
-		return fmt.Errorf("%d batches are in flight: %w", g.inFlight.len(), context.Cause(ctx))
+	if err := g.inFlight.waitEmpty(ctx); err != nil {
+		return err
 	}
 	if err := old.stop().Error(); err != nil {
 		return fmt.Errorf("stop Raft: %w", err)
@@ -41,13 +37,17 @@ func (g *Group) restart(ctx context.Context, between func(old *instance) *applyP
 		}
 		return err
 	}
-	pacer := between(old)
+	var pacer *applyPacer
+	var result error
+	if between != nil {
+		pacer, result = between(old)
+	}
 	if err := g.startInstance(old.fsm.applyFailed, pacer); err != nil {
 		err = fmt.Errorf("shard %d: restart Raft: %w", g.opts.Group, err)
 		g.opts.Fatal(err)
-		return err
+		return errors.Join(err, result)
 	}
-	return nil
+	return result
 }
 
 // isRestarting reports whether Raft is stopped although the group is open.
@@ -84,5 +84,5 @@ func (g *Group) replaceInstance(i *instance, warning string) {
 	}
 	g.opts.Logger.Warn(warning, "shard", g.opts.Group)
 	// on failure the group is closing or the process is exiting
-	_ = g.restart(g.context, func(*instance) *applyPacer { return nil })
+	_ = g.restart(g.context, nil)
 }

@@ -128,14 +128,14 @@ func TestLeaderStaysKnownWhileRaftRestarts(t *testing.T) {
 		eventuallyCommits(t, append(slices.Clone(others), leader), "x")
 		g := others[0].group
 		eventually(t, "the follower knows the leader", func() bool { return g.Stats().LeaderID == leader.opts.ID })
-		err := g.restartForInstall(t.Context(), func(context.Context, *instance) *applyPacer {
+		err := g.restartForInstall(t.Context(), func(context.Context, *instance) (*applyPacer, error) {
 			if _, id := g.Leader(); id != leader.opts.ID {
 				t.Errorf("got the leader %q, want %q", id, leader.opts.ID)
 			}
 			if id := g.Stats().LeaderID; id != "" {
 				t.Errorf("the stopped replica claims to follow %q", id)
 			}
-			return nil
+			return nil, nil
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -46,7 +46,6 @@ func (g *Group) Stats() Stats {
 	if g.isRestarting() { // the replica follows no leader
 		address, id = "", ""
 	}
-	durable, _, _, _, _ := g.opts.Engine.Durable()
 	s := Stats{
 		State:     g.State().String(),
 		LeaderID:  id,
@@ -57,7 +56,7 @@ func (g *Group) Stats() Stats {
 		LastIndex: g.LastIndex(),
 		Committed: max(g.raft().CommitIndex(), g.running.Load().lastDirectIndex()),
 		Applied:   g.opts.Engine.AppliedIndex(),
-		Durable:   durable,
+		Durable:   g.durableIndex(),
 		InFlight:  g.inFlight.len(),
 		LogBytes:  g.opts.Log.Bytes(),
 		Behind:    !g.IsCurrent(),

@@ -194,13 +194,12 @@ func (g *Group) commitBarrier() uint64 {
 func (g *Group) servingChanged() <-chan struct{} {
 	g.serving.Lock()
 	defer g.serving.Unlock()
-	return g.serving.changed
+	return g.serving.changed.next()
 }
 
 // notifyServingChanged wakes all goroutines that wait on servingChanged.
 func (g *Group) notifyServingChanged() {
 	g.serving.Lock()
 	defer g.serving.Unlock()
-	close(g.serving.changed)
-	g.serving.changed = make(chan struct{})
+	g.serving.changed.notify()
 }

@@ -21,10 +21,7 @@ func (g *Group) checkDiskStall(wasStalled bool) (stalled bool) {
 		g.opts.Logger.Warn("the replica may lead again", "shard", g.opts.Group)
 	}
 	if stalled != wasStalled {
-		select {
-		case g.leaderChanges <- false:
-		default: // a notification is already pending
-		}
+		wakeUp(g.leaderChanges)
 	}
 	return stalled
 }

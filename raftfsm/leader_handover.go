@@ -144,7 +144,7 @@ func (g *Group) transferLeadership(id raft.ServerID, address raft.ServerAddress)
 	if err := g.triggerElection(id, address, &pendingRPC); err != nil {
 		return err
 	}
-	return g.pollUntil(errNotElected, func() (bool, error) {
+	return g.pollUntil(1, errNotElected, func() (bool, error) {
 		_, leader := g.Leader()
 		if leader != "" && leader != id {
 			return false, fmt.Errorf("%w: %s won the election", errNotElected, leader)
@@ -157,7 +157,7 @@ func (g *Group) transferLeadership(id raft.ServerID, address raft.ServerAddress)
 // maxCaughtUpLag entries.
 func (g *Group) awaitCaughtUp(id raft.ServerID) error {
 	since := g.opts.Uptime()
-	return g.pollUntil(ErrNotReady, func() (bool, error) {
+	return g.pollUntil(1, ErrNotReady, func() (bool, error) {
 		f, lacks, err := g.transferTarget(id)
 		if err != nil {
 			return false, err
@@ -185,12 +185,10 @@ func (g *Group) triggerElection(id raft.ServerID, address raft.ServerAddress, pe
 		wakeUp(g.wakeReaper)
 	}()
 	resigning := g.opts.Resigning()
-	for round := 0; resigning && round < resignPatience; round++ {
-		if g.pollUntil(ErrNotReady, func() (bool, error) { return g.gate.isDrained() || g.State() != raft.Leader, nil }) == nil {
-			break
-		}
+	if resigning {
+		_ = g.pollUntil(resignPatience, ErrNotReady, func() (bool, error) { return g.gate.isDrained() || g.State() != raft.Leader, nil })
 	}
-	err := g.pollUntil(ErrNotReady, func() (bool, error) {
+	err := g.pollUntil(1, ErrNotReady, func() (bool, error) {
 		_, lacks, err := g.transferTarget(id)
 		return lacks == 0 && (resigning || g.gate.isDrained()), err
 	})
@@ -199,7 +197,7 @@ func (g *Group) triggerElection(id raft.ServerID, address raft.ServerAddress, pe
 	}
 	answer := make(chan error, 1)
 	pendingRPC.Go(func() { answer <- g.sendTimeoutNow(id, address) })
-	return g.pollUntil(errNotElected, func() (bool, error) {
+	return g.pollUntil(1, errNotElected, func() (bool, error) {
 		if now, leads := g.leadingTerm(); !leads || now != term {
 			return true, nil
 		}
@@ -235,9 +233,9 @@ func (t *instanceTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, 
 	return t.group.sendTimeoutNow(id, to)
 }
 
-// pollUntil polls cond until it returns true or an error. After one election timeout it returns timeoutErr.
-func (g *Group) pollUntil(timeoutErr error, cond func() (bool, error)) error {
-	ctx, cancel := context.WithTimeoutCause(g.context, g.opts.Timeouts.Election, timeoutErr)
+// pollUntil polls cond until it returns true or an error. After the given number of election timeouts it returns timeoutErr.
+func (g *Group) pollUntil(timeouts time.Duration, timeoutErr error, cond func() (bool, error)) error {
+	ctx, cancel := context.WithTimeoutCause(g.context, timeouts*g.opts.Timeouts.Election, timeoutErr)
 	defer cancel()
 	ticker := time.NewTicker(transferPollInterval)
 	defer ticker.Stop()

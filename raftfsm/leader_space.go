@@ -25,7 +25,7 @@ func (g *Group) FollowerSpace() (needed, lagging bool) {
 	if !leads {
 		return false, false
 	}
-	durable, _, _, _, _ := g.opts.Engine.Durable()
+	durable := g.durableIndex()
 	voters, usable, shortVoters := 0, 0, 0
 	for _, server := range g.latestConfiguration().Servers {
 		self := server.ID == g.opts.ID

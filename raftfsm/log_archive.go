@@ -42,10 +42,7 @@ func (g *Group) Leadership() (term uint64, ok bool) { return g.servingTerm() }
 
 // Settled returns an index up to which all entries are applied. Later entries without commands may have been processed
 // too.
-func (g *Group) Settled() uint64 {
-	durable, _, _, _, _ := g.opts.Engine.Durable()
-	return max(durable, g.opts.Engine.AppliedIndex())
-}
+func (g *Group) Settled() uint64 { return max(g.durableIndex(), g.opts.Engine.AppliedIndex()) }
 
 // FirstIndex returns the first index in this replica's log. That entry may be a placeholder that has only a term.
 func (g *Group) FirstIndex() (uint64, error) { return g.opts.Log.FirstIndex() }

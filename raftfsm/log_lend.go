@@ -19,15 +19,27 @@ import (
 // LendTime is how long the log is retained after a backup has requested part of it.
 const LendTime = 5 * time.Minute
 
-// maxLogLeases limits the number of leases that are tracked separately.
-const maxLogLeases = 64
+const (
+	// maxLogLeases limits the leases that are tracked by their names.
+	maxLogLeases = 128
+	// Other leases are merged if they begin in the same leasePeriod.
+	leasePeriod = 10 * time.Second
+)
 
-// backupPins tracks the log positions that backups in progress still need.
+// backupPins tracks the log positions that backups and repairs in progress still need.
 type backupPins struct {
-	lock.Leaf
-	exports map[*Export]uint64 // the last index of each open export
-	leases  []logLease         // in ascending order of both index and expiry
-	named   map[string]logLease
+	logPins // of exports and repairs
+
+	mu struct {
+		lock.Leaf
+		leases map[leaseKey]logLease
+	}
+}
+
+// leaseKey has either a lease's name, or the number of a leasePeriod.
+type leaseKey struct {
+	name   string
+	period time.Duration
 }
 
 // logLease retains the log from an index until it expires.
@@ -40,83 +52,42 @@ type logLease struct {
 // request that was still in progress does not renew it.
 const endedLease = math.MaxUint64
 
-// pinExport retains the log from index until unpinExport.
-func (l *backupPins) pinExport(x *Export, index uint64) {
-	l.Lock()
-	defer l.Unlock()
-	if l.exports == nil {
-		l.exports = map[*Export]uint64{}
+// renew sets the index of a lease, unless that has been ended.
+func (l *backupPins) renew(now time.Duration, name string, index uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.leases == nil {
+		l.mu.leases = map[leaseKey]logLease{}
 	}
-	l.exports[x] = index
+	maps.DeleteFunc(l.mu.leases, func(_ leaseKey, o logLease) bool { return o.expiresAt <= now })
+	key := leaseKey{name: name}
+	if old, exists := l.mu.leases[key]; name == "" || !exists && len(l.mu.leases) >= maxLogLeases {
+		key = leaseKey{period: now / leasePeriod}
+		if merged, exists := l.mu.leases[key]; exists {
+			index = min(index, merged.fromIndex)
+		}
+	} else if old.fromIndex == endedLease {
+		return
+	}
+	l.mu.leases[key] = logLease{index, now + LendTime}
 }
 
-func (l *backupPins) unpinExport(x *Export) {
-	l.Lock()
-	defer l.Unlock()
-	delete(l.exports, x)
-}
-
-// addLease adds a lease, and drops those that have expired or that the new one covers.
-func (l *backupPins) addLease(now time.Duration, lease logLease) {
-	l.Lock()
-	defer l.Unlock()
-	l.leases = slices.DeleteFunc(l.leases, func(o logLease) bool {
-		return o.expiresAt <= now || o.fromIndex >= lease.fromIndex && o.expiresAt <= lease.expiresAt
-	})
-	if len(l.leases) == maxLogLeases { // merge the two oldest, keeping the lower index and the later expiry
-		l.leases[1].fromIndex = l.leases[0].fromIndex
-		l.leases = slices.Delete(l.leases, 0, 1)
-	}
-	l.leases = append(l.leases, lease)
-}
-
-// setNamedLease replaces the lease with that name, unless it has been ended. It reports false if there are too many names.
-func (l *backupPins) setNamedLease(now time.Duration, name string, lease logLease) bool {
-	l.Lock()
-	defer l.Unlock()
-	maps.DeleteFunc(l.named, func(_ string, o logLease) bool { return o.expiresAt <= now })
-	old, exists := l.named[name]
-	if !exists && len(l.named) == maxLogLeases {
-		return false
-	}
-	if l.named == nil {
-		l.named = map[string]logLease{}
-	}
-	if old.fromIndex != endedLease {
-		l.named[name] = lease
-	}
-	return true
-}
-
-// lowest returns the lowest index that an open export or an unexpired lease retains. ok is false if there is none.
-func (l *backupPins) lowest(now time.Duration) (index uint64, ok bool) {
-	l.Lock()
-	defer l.Unlock()
-	for _, o := range slices.AppendSeq(slices.Clone(l.leases), maps.Values(l.named)) {
-		if o.expiresAt > now && o.fromIndex != endedLease && (!ok || o.fromIndex < index) {
-			index, ok = o.fromIndex, true
+// lowest returns the lowest index that a pin or an unexpired lease retains, or endedLease if there is none.
+func (l *backupPins) lowest(now time.Duration) uint64 {
+	index := slices.Min(append(l.list(0), endedLease)) // first, because an export renews its lease before it ends its pin
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, o := range l.mu.leases {
+		if o.expiresAt > now {
+			index = min(index, o.fromIndex)
 		}
 	}
-	if len(l.exports) > 0 {
-		first := slices.Min(slices.Collect(maps.Values(l.exports)))
-		if !ok || first < index {
-			index, ok = first, true
-		}
-	}
-	return index, ok
+	return index
 }
 
 // RenewLogLease retains the entry at index and all later entries for the next LendTime. It replaces the earlier
 // index of a named lease. An empty name stands for a new lease.
-func (g *Group) RenewLogLease(name string, index uint64) {
-	now := g.opts.Uptime()
-	if lease := (logLease{index, now + LendTime}); name == "" || !g.backupPins.setNamedLease(now, name, lease) {
-		g.backupPins.addLease(now, lease)
-	}
-}
+func (g *Group) RenewLogLease(name string, index uint64) { g.backupPins.renew(g.Uptime(), name, index) }
 
 // EndLogLease ends a named lease. The next checkpoint truncates the log that the lease has retained.
-func (g *Group) EndLogLease(name string) {
-	now := g.opts.Uptime()
-	g.backupPins.setNamedLease(now, name, logLease{endedLease, now + LendTime})
-}
+func (g *Group) EndLogLease(name string) { g.RenewLogLease(name, endedLease) }

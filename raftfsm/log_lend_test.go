@@ -10,32 +10,35 @@ import (
 // leases, and that the number of leases is bounded.
 func TestBackupPinsRetainLowestIndex(t *testing.T) {
 	l := &backupPins{}
-	want := func(now time.Duration, index uint64, ok bool) {
+	want := func(now time.Duration, index uint64) {
 		t.Helper()
-		if at, is := l.lowest(now); at != index || is != ok {
-			t.Fatalf("lowest(%v) = %d, %v; want %d, %v", now, at, is, index, ok)
+		if at := l.lowest(now); at != index {
+			t.Fatalf("lowest(%v) = %d, want %d", now, at, index)
 		}
 	}
-	want(0, 0, false)
+	want(0, endedLease)
 	x := &Export{}
-	l.pinExport(x, 0)
-	want(0, 0, true)
-	l.pinExport(x, 7)
-	l.addLease(1, logLease{9, 10})
-	want(1, 7, true)
-	l.unpinExport(x)
-	want(1, 9, true)
-	l.addLease(2, logLease{20, 12})
-	want(2, 9, true)
-	want(11, 20, true)
-	want(12, 0, false)
-	for i := range time.Duration(10 * maxLogLeases) {
-		l.addLease(12+i, logLease{30 + uint64(i), 1000 + i})
+	l.set(x, 0)
+	want(0, 0)
+	l.set(x, 7)
+	l.renew(0, "", 9)
+	want(0, 7)
+	l.remove(x)
+	want(0, 9)
+	l.renew(leasePeriod, "", 20)
+	want(LendTime-1, 9)
+	want(LendTime, 20)
+	want(LendTime+leasePeriod, endedLease)
+
+	// A client that reads the log without pause retains little more than the last LendTime of it.
+	const first, last = 1000, 2000
+	for second := first; second <= last; second++ {
+		l.renew(time.Duration(second)*time.Second, "", uint64(second))
 	}
-	if len(l.leases) > maxLogLeases {
-		t.Errorf("%d leases are tracked, want at most maxLogLeases", len(l.leases))
+	if len(l.mu.leases) > maxLogLeases {
+		t.Errorf("%d leases are tracked, want at most maxLogLeases", len(l.mu.leases))
 	}
-	want(999, 30, true)
+	want(last*time.Second, last-uint64(LendTime/time.Second))
 }
 
 // TestLogIsRetainedAfterExport checks that a sole replica keeps the entries after an export's index across checkpoints,
@@ -82,30 +85,30 @@ func TestLogIsRetainedAfterExport(t *testing.T) {
 func TestNamedLogLeasesAdvanceEndAndExpire(t *testing.T) {
 	var now time.Duration
 	g := &Group{opts: Options{Uptime: func() time.Duration { return now }}}
-	want := func(index uint64, ok bool) {
+	want := func(index uint64) {
 		t.Helper()
-		if gotIndex, gotOK := g.backupPins.lowest(now); gotIndex != index || gotOK != ok {
-			t.Fatalf("the log is retained from %d (%v), want %d (%v)", gotIndex, gotOK, index, ok)
+		if got := g.backupPins.lowest(now); got != index {
+			t.Fatalf("the log is retained from %d, want %d", got, index)
 		}
 	}
 	g.RenewLogLease("a", 5)
 	g.RenewLogLease("b", 7)
-	want(5, true)
+	want(5)
 	g.RenewLogLease("a", 9)
-	want(7, true)
+	want(7)
 	g.EndLogLease("b")
-	want(9, true)
+	want(9)
 	g.RenewLogLease("b", 8) // a request that was in progress
 	g.EndLogLease("a")
-	want(0, false)
+	want(endedLease)
 
 	for i := range uint64(2 * maxLogLeases) {
 		g.RenewLogLease(fmt.Sprint(i), 1000-i)
 	}
-	if got := len(g.backupPins.named); got != maxLogLeases {
-		t.Errorf("%d names are remembered, want %d", got, maxLogLeases)
+	if got := len(g.backupPins.mu.leases); got != maxLogLeases+1 {
+		t.Errorf("%d leases are remembered, want %d names and one for the others", got, maxLogLeases)
 	}
-	want(1000-2*maxLogLeases+1, true)
+	want(1000 - 2*maxLogLeases + 1)
 	now += LendTime
-	want(0, false)
+	want(endedLease)
 }

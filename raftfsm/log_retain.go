@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -45,52 +44,32 @@ type CatchUpLimits struct {
 	Entries     uint64 // limits both, because the log's index is in memory
 }
 
-// checkpointPins tracks the checkpoints that are being sent. The pins of followers that catch up are part of their progress.
-type checkpointPins struct {
-	count atomic.Int32 // len(mu.indexes), for checks without the lock
-	mu    struct {
-		lock.Leaf
-		indexes map[*openCheckpoint]uint64
+// logPins holds the indexes from which the log is retained for their owners. Index 0 retains the whole log.
+type logPins struct {
+	lock.Leaf
+	indexes map[any]uint64
+}
+
+func (p *logPins) set(owner any, index uint64) {
+	p.Lock()
+	defer p.Unlock()
+	if p.indexes == nil {
+		p.indexes = map[any]uint64{}
 	}
+	p.indexes[owner] = index
 }
 
-// pinCheckpoint calls pin and retains the log from the index that it returns, until unpinCheckpoint. The whole log is
-// retained while pin runs.
-func (p *checkpointPins) pinCheckpoint(x *openCheckpoint, pin func() (uint64, error)) error {
-	p.setCheckpointIndex(x, 0)
-	index, err := pin()
-	if err != nil {
-		p.unpinCheckpoint(x)
-		return err
-	}
-	p.setCheckpointIndex(x, index)
-	return nil
+func (p *logPins) remove(owner any) {
+	p.Lock()
+	defer p.Unlock()
+	delete(p.indexes, owner)
 }
 
-// setCheckpointIndex retains the log from index on behalf of x.
-func (p *checkpointPins) setCheckpointIndex(x *openCheckpoint, index uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.mu.indexes == nil {
-		p.mu.indexes = make(map[*openCheckpoint]uint64)
-	}
-	p.mu.indexes[x] = index
-	p.count.Store(int32(len(p.mu.indexes)))
-}
-
-// unpinCheckpoint releases the log that was retained for x.
-func (p *checkpointPins) unpinCheckpoint(x *openCheckpoint) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.mu.indexes, x)
-	p.count.Store(int32(len(p.mu.indexes)))
-}
-
-// list returns the pinned indexes. first is that of the log's first entry.
-func (p *checkpointPins) list(first uint64) (indexes []uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, at := range p.mu.indexes {
+// list returns the pinned indexes. first, the index of the log's first entry, stands for 0.
+func (p *logPins) list(first uint64) (indexes []uint64) {
+	p.Lock()
+	defer p.Unlock()
+	for _, at := range p.indexes {
 		indexes = append(indexes, cmp.Or(at, first))
 	}
 	return indexes
@@ -103,7 +82,7 @@ func (f *follower) pinLog(index uint64) {
 
 // isLogPinned reports whether any replica is receiving a snapshot or catching up after one.
 func (g *Group) isLogPinned() bool {
-	return g.pins.count.Load() > 0 || slices.ContainsFunc(g.followers.list(), func(f *follower) bool {
+	return len(g.pins.list(0)) > 0 || slices.ContainsFunc(g.followers.list(), func(f *follower) bool {
 		return f.progress().pinnedIndex != 0
 	})
 }
@@ -116,10 +95,9 @@ func (g *Group) retentionFloor(index uint64, usualBytes, raisedBytes int64, rais
 
 // hasRoomToCatchUp reports whether a follower at index has a quarter of the limits for a copy left.
 func (g *Group) hasRoomToCatchUp(index uint64) bool {
-	durable, _, _, _, _ := g.opts.Engine.Durable()
 	_, pinBytes := g.retention()
 	raised := g.opts.CatchUpLimits()
-	floor := g.retentionFloor(durable, pinBytes/4*3, raised.CopyBytes/4*3, raised.Entries/4*3)
+	floor := g.retentionFloor(g.durableIndex(), pinBytes/4*3, raised.CopyBytes/4*3, raised.Entries/4*3)
 	return floor <= index && g.logContinuesFrom(index)
 }
 
@@ -167,60 +145,39 @@ func (g *Group) firstRetainedIndex(index uint64, maxKeep int64) uint64 {
 	if p, ok := g.activeArchivePin(); ok && p.fromIndex < keep {
 		keep = min(keep, max(p.fromIndex, g.opts.Log.Behind(index, p.maxBytes)))
 	}
-	if from, ok := g.backupPins.lowest(g.opts.Uptime()); ok && from < keep {
+	if from := g.backupPins.lowest(g.Uptime()); from < keep {
 		keep = min(keep, max(from, g.opts.Log.Behind(index, pinBytes)))
 	}
 	return keep
 }
 
-// cutLog removes the entries below an index. durable is the index of the last checkpoint.
-func (g *Group) cutLog(below, durable uint64) error {
+// cutLog removes the entries below an index and below the last checkpoint that need not be retained. For maxKeep, see
+// firstIndexForMembers.
+func (g *Group) cutLog(below uint64, maxKeep int64) error {
+	durable := g.durableIndex()
+	if durable == 0 {
+		return nil
+	}
+	defer g.updateRetainedBytes()
+	below = min(below, g.firstRetainedIndex(durable, maxKeep))
 	invariants.Check(below <= durable, "raftfsm: the log would lose the entry of the checkpoint")
-	return g.opts.Log.CutBelow(below)
-}
-
-// truncateLog removes the entries below the given index that need not be retained. durable is the index of the last
-// checkpoint, and below must not exceed it.
-func (g *Group) truncateLog(below, durable uint64) error {
-	err := g.cutLog(min(below, g.firstRetainedIndex(durable, math.MaxInt64)), durable)
-	g.updateRetainedBytes()
-	return err
+	if err := g.opts.Log.CutBelow(below); err != nil {
+		return fmt.Errorf("shard %d: %w", g.opts.Group, err)
+	}
+	return nil
 }
 
 // CutLogTo removes the entries below the last checkpoint that need not be retained, as every checkpoint does. On an idle shard,
-// that lets the log copy the retained entries forward, so that old files can be deleted. It keeps at most maxKeep bytes for lagging followers. Entries needed after a snapshot, by a
-// backup or by the archive are still retained.
-func (g *Group) CutLogTo(maxKeep int64) error {
-	durable, _, _, _, ok := g.opts.Engine.Durable()
-	if !ok {
-		return nil
-	}
-	defer g.updateRetainedBytes()
-	if err := g.cutLog(g.firstRetainedIndex(durable, maxKeep), durable); err != nil {
-		return fmt.Errorf("shard %d: %w", g.opts.Group, err)
-	}
-	return nil
-}
+// that lets the log copy the retained entries forward, so that old files can be deleted. It keeps at most maxKeep bytes for lagging
+// followers. Entries needed after a snapshot, by a backup or by the archive are still retained.
+func (g *Group) CutLogTo(maxKeep int64) error { return g.cutLog(math.MaxUint64, maxKeep) }
 
 // CutLogBelow removes the entries below index, even if lagging followers may need them. It keeps the entries that
 // CutLogTo always keeps.
-func (g *Group) CutLogBelow(index uint64) error {
-	durable, _, _, _, ok := g.opts.Engine.Durable()
-	if !ok {
-		return nil
-	}
-	defer g.updateRetainedBytes()
-	if err := g.cutLog(min(index, g.firstRetainedIndex(durable, 0)), durable); err != nil {
-		return fmt.Errorf("shard %d: %w", g.opts.Group, err)
-	}
-	return nil
-}
+func (g *Group) CutLogBelow(index uint64) error { return g.cutLog(index, 0) }
 
 // updateRetainedBytes recomputes the size of the log below the last checkpoint.
-func (g *Group) updateRetainedBytes() {
-	durable, _, _, _, _ := g.opts.Engine.Durable()
-	g.retainedBytes.Store(g.opts.Log.BytesBelow(durable))
-}
+func (g *Group) updateRetainedBytes() { g.retainedBytes.Store(g.opts.Log.BytesBelow(g.durableIndex())) }
 
 // LogSinceCheckpoint returns how many bytes of log a restart would replay.
 func (g *Group) LogSinceCheckpoint() int64 { return max(0, g.opts.Log.Bytes()-g.retainedBytes.Load()) }
@@ -229,7 +186,7 @@ func (g *Group) LogSinceCheckpoint() int64 { return max(0, g.opts.Log.Bytes()-g.
 // archive or a backup. It is a limit, not the actual size.
 func (g *Group) LogKept() (bytes int64) {
 	keepBytes, pinBytes := g.retention()
-	durable, _, _, _, _ := g.opts.Engine.Durable()
+	durable := g.durableIndex()
 	if !g.isOnlyMember() {
 		bytes = keepBytes
 		raised, needs := g.opts.CatchUpLimits(), g.logNeeds()
@@ -240,7 +197,7 @@ func (g *Group) LogKept() (bytes int64) {
 			bytes = max(bytes, pinBytes, raised.CopyBytes)
 		}
 	}
-	if from, ok := g.backupPins.lowest(g.opts.Uptime()); ok && from < durable {
+	if g.backupPins.lowest(g.Uptime()) < durable {
 		bytes = max(bytes, pinBytes)
 	}
 	if p, ok := g.activeArchivePin(); ok && p.fromIndex < durable {

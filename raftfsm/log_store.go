@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync/atomic"
 
@@ -213,7 +214,7 @@ func (s *logStore) DeleteRange(from, to uint64) error {
 	durable, _, _, _, ok := s.engine.Durable()
 	switch {
 	case ok && to <= durable:
-		return s.group.truncateLog(min(to+1, durable), durable)
+		return s.group.cutLog(to+1, math.MaxInt64)
 	case s.termUnknown.Load():
 		return fmt.Errorf("delete entries %d to %d of the log: the replica has failed", from, to)
 	case !ok || from > durable:

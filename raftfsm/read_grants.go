@@ -31,7 +31,7 @@ func (s *readServer) awaitHolders(id raft.ServerID, q *raft.AppendEntriesRequest
 	g, last := s.group, reads.Position{Index: lastIndexOf(q), Term: q.Term}
 	s.mu.Lock()
 	ack := s.mu.grants.Acknowledge(string(id), last, g.opts.LeaseClock(), g.Uptime()-sent)
-	s.notifyProgressLocked()
+	s.mu.progress.notify()
 	s.mu.Unlock()
 	if len(q.Entries) == 0 { // Raft counts only entries
 		return true
@@ -60,27 +60,18 @@ func (s *readServer) await(stop <-chan struct{}, remaining func(now time.Duratio
 	for {
 		s.mu.Lock()
 		wait := remaining(s.group.opts.LeaseClock())
-		if wait > 0 && s.mu.progress == nil {
-			s.mu.progress = make(chan struct{})
-		}
-		progress := s.mu.progress
-		s.mu.Unlock()
 		if wait <= 0 {
+			s.mu.Unlock()
 			return true
 		}
+		progress := s.mu.progress.next()
+		s.mu.Unlock()
 		select {
 		case <-progress:
 		case <-time.After(wait):
 		case <-stop:
 			return false
 		}
-	}
-}
-
-func (s *readServer) notifyProgressLocked() {
-	if s.mu.progress != nil {
-		close(s.mu.progress)
-		s.mu.progress = nil
 	}
 }
 

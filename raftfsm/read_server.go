@@ -39,7 +39,7 @@ type readServer struct {
 		followers []*linkedFollower // at most one for each replica
 		grants    reads.Grants
 		releases  reads.Releases
-		progress  chan struct{} // if not nil, it is closed when a lease is returned or entries are acknowledged
+		progress  broadcast // a lease is returned, or entries are acknowledged
 	}
 }
 
@@ -197,7 +197,7 @@ func (s *readServer) handle(f *linkedFollower, m reads.Message) {
 	case reads.Return:
 		s.mu.Lock()
 		s.mu.grants.Return(f.linkID)
-		s.notifyProgressLocked()
+		s.mu.progress.notify()
 		s.mu.Unlock()
 	case reads.Subscribe:
 		s.subscribe(f)

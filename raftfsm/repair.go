@@ -145,10 +145,7 @@ func (g *Group) halt(err error) {
 // notifyHalted makes a leader that has halted stop serving and hand over.
 func (g *Group) notifyHalted() {
 	wakeUp(g.damage.wakeHandover)
-	select {
-	case g.leaderChanges <- false: // CanRead has changed
-	default:
-	}
+	wakeUp(g.leaderChanges) // CanRead has changed
 }
 
 // isDamage reports whether err is about a file of the store that is damaged or unreadable.

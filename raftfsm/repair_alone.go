@@ -57,15 +57,14 @@ func (g *Group) discardEntries(failed *failedEntry) error {
 	}
 	g.opts.Logger.Error("a write needs damaged data; rejecting it and the writes that are queued behind it", "shard", g.opts.Group, "error", failed.err)
 	g.damage.discardedAt.Store(int64(max(g.opts.Uptime(), 1)))
-	var result error
-	err := g.restart(g.context, func(old *instance) *applyPacer {
-		if result = g.truncateAndRollBack(old, failed); result == nil {
+	return g.restart(g.context, func(old *instance) (*applyPacer, error) {
+		err := g.truncateAndRollBack(old, failed)
+		if err == nil {
 			old.fsm.applyFailed = false
 			g.damage.halted.Store(false)
 		}
-		return nil
+		return nil, err
 	})
-	return errors.Join(err, result)
 }
 
 // DiscardedWithin reports whether entries have been removed from the log recently, because one needed damaged data.
@@ -143,7 +142,7 @@ func (g *Group) readAllRecords(ctx context.Context, w io.Writer) error {
 		return err
 	}
 	defer func() {
-		g.backupPins.unpinExport(x)
+		g.backupPins.remove(x)
 		_ = x.pinned.Close() // it was only read
 	}()
 	return x.Write(ctx, w)

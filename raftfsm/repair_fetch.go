@@ -47,9 +47,8 @@ func (r *repairAttempt) run(ctx context.Context) error {
 	if g.IsAlone() {
 		return r.verifyAlone(ctx)
 	}
-	logPin := new(Export)
-	g.backupPins.pinExport(logPin, 0)
-	defer g.backupPins.unpinExport(logPin)
+	g.backupPins.set(r, 0)
+	defer g.backupPins.remove(r)
 	before := g.RepairBytes()
 	err := r.patchStore(ctx)
 	if errors.Is(err, store.ErrNotPatchable) {
@@ -172,13 +171,8 @@ func (g *Group) hasLogEntry(index, term uint64) bool {
 
 // awaitLogEntry waits until replication has brought a committed entry. A checkpoint beyond the log would reset the log
 // without the leader's knowledge, and the leader would search for a common entry only below it.
-func (g *Group) awaitLogEntry(ctx context.Context, index, term uint64) (err error) {
-	for range logCatchUpWait {
-		if err = g.pollUntil(errLogBehind, func() (bool, error) { return g.hasLogEntry(index, term), ctx.Err() }); err != errLogBehind {
-			break
-		}
-	}
-	return err
+func (g *Group) awaitLogEntry(ctx context.Context, index, term uint64) error {
+	return g.pollUntil(logCatchUpWait, errLogBehind, func() (bool, error) { return g.hasLogEntry(index, term), ctx.Err() })
 }
 
 // assemble reads parts from the sources in turn, beginning with base, until one reaches the end of the shard or none
@@ -228,15 +222,13 @@ func (r *repairAttempt) readPart(s *repairSource, a *snapshot.Assembly, base *re
 // installRepair restarts Raft. While Raft is stopped, it calls install, which brings the store to the checkpoint m, and then
 // installed.
 func (g *Group) installRepair(ctx context.Context, m store.Meta, install func(context.Context) error, installed func()) error {
-	var result error
-	err := g.restartForInstall(ctx, func(ctx context.Context, old *instance) *applyPacer {
-		if result = g.installCheckpoint(ctx, old, m, install); result != nil {
-			return nil
+	return g.restartForInstall(ctx, func(ctx context.Context, old *instance) (*applyPacer, error) {
+		if err := g.installCheckpoint(ctx, old, m, install); err != nil {
+			return nil, err
 		}
 		installed()
-		return g.newApplyPacer()
+		return g.newApplyPacer(), nil
 	})
-	return errors.Join(err, result)
 }
 
 // installCheckpoint calls install, unless the replica could not continue from the checkpoint h. Raft must be stopped.
@@ -250,9 +242,9 @@ func (g *Group) installCheckpoint(ctx context.Context, old *instance, h store.Me
 	if old.fsm.applyFailed && !g.damage.isHalted() {
 		return errors.New("this replica has stopped applying entries")
 	}
-	before, _, _, _, _ := g.opts.Engine.Durable()
+	before := g.durableIndex()
 	if err := install(ctx); err != nil {
-		if after, _, _, _, _ := g.opts.Engine.Durable(); after != before {
+		if g.durableIndex() != before {
 			g.opts.Fatal(fmt.Errorf("shard %d: a repaired store cannot be used: %w", g.opts.Group, err))
 		}
 		return err

@@ -71,8 +71,7 @@ func (g *Group) watchLog() {
 
 // neededDamage returns the error of a damaged entry after the checkpoint, or nil if there is none.
 func (g *Group) neededDamage() error {
-	durable, _, _, _, _ := g.opts.Engine.Durable()
-	_, cause := g.damage.entries.after(durable)
+	_, cause := g.damage.entries.after(g.durableIndex())
 	return cause
 }
 
@@ -178,8 +177,7 @@ func (g *Group) repairLog(overdue bool) error {
 	if len(f.failures) == 0 && !g.archiveNeedsEntriesBeforeDamage() || overdue {
 		err = errors.Join(err, g.removeCoveredDamage())
 	}
-	durable, _, _, _, _ := g.opts.Engine.Durable()
-	switch index, cause := d.after(durable); {
+	switch index, cause := d.after(g.durableIndex()); {
 	case cause == nil || !d.waiting.Load():
 	case g.hasOnlyLog():
 		if g.damage.fatal.Load() == nil {
@@ -229,7 +227,7 @@ func (g *Group) removeCoveredDamage() error {
 	g.opts.Logger.Warn("no replica has sent a copy of a damaged log entry, which the store already contains; truncating the log there",
 		"shard", g.opts.Group, "index", through)
 	defer g.updateRetainedBytes()
-	err := g.cutLog(min(through+1, durable), durable)
+	err := d.log.CutBelow(min(through+1, durable))
 	if err == nil && through == durable {
 		_, err = d.log.Repair([]*raft.Log{{Index: durable, Term: term, Type: raft.LogNoop}})
 	}

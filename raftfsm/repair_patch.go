@@ -85,9 +85,8 @@ func (r *repairAttempt) timed(read func() error) error {
 
 // needsOtherState reports whether the replica cannot continue from its checkpoint, even if all of that is readable.
 func (g *Group) needsOtherState() bool {
-	durable, _, _, _, _ := g.opts.Engine.Durable()
 	minIndex, err := g.minRepairIndex()
-	return err != nil || durable < minIndex || g.damage.diverged.Load()
+	return err != nil || g.durableIndex() < minIndex || g.damage.diverged.Load()
 }
 
 // endPatching marks the replica as intact, unless it has met damage again.
@@ -146,8 +145,7 @@ func (r *repairAttempt) patchOnce(ctx context.Context, plan *store.PatchPlan, lo
 	if errors.Is(err, errNoSource) && r.advanceHalted(ctx) {
 		err = r.patchAtOwnIndex(ctx, plan)
 	}
-	durable, _, _, _, _ := g.opts.Engine.Durable()
-	if errors.Is(err, errStatesDiffer) || errors.Is(err, errNoSource) && len(r.sources) > 0 && r.sources[0].index > durable {
+	if errors.Is(err, errStatesDiffer) || errors.Is(err, errNoSource) && len(r.sources) > 0 && r.sources[0].index > g.durableIndex() {
 		return r.patchAtNewest(ctx)
 	}
 	return err
@@ -155,13 +153,9 @@ func (r *repairAttempt) patchOnce(ctx context.Context, plan *store.PatchPlan, lo
 
 // awaitApplied waits for a short time until a checkpoint would reach index.
 func (g *Group) awaitApplied(ctx context.Context, index uint64) {
-	for range logCatchUpWait {
-		if g.pollUntil(errLogBehind, func() (bool, error) {
-			return g.running.Load().fsm.lastDelivered.Load() >= index || g.damage.isHalted(), ctx.Err()
-		}) != errLogBehind {
-			return
-		}
-	}
+	_ = g.pollUntil(logCatchUpWait, errLogBehind, func() (bool, error) {
+		return g.running.Load().fsm.lastDelivered.Load() >= index || g.damage.isHalted(), ctx.Err()
+	})
 }
 
 // patchAtOwnIndex installs the patches of a plan, which leave the store at its index.
@@ -225,7 +219,7 @@ func (r *repairAttempt) advanceHalted(ctx context.Context) bool {
 		g.opts.Logger.Info("the halted replica cannot reach the checkpoint of a source", "shard", g.opts.Group, "error", err)
 		return false
 	}
-	return g.restart(g.context, func(*instance) *applyPacer { return nil }) == nil // Raft must learn of the checkpoint
+	return g.restart(g.context, nil) == nil // Raft must learn of the checkpoint
 }
 
 // patchFetcher implements store.PatchSource with the sources that can reach one index.

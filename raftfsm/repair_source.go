@@ -40,9 +40,8 @@ func (g *Group) serveRepair(ctx *stallWatch, from io.Reader, to io.Writer) error
 	s := &repairSession{group: g, conn: to}
 	defer s.close()
 	if q.op == opFork {
-		logPin := new(Export)
-		g.backupPins.pinExport(logPin, 0)
-		defer g.backupPins.unpinExport(logPin)
+		g.backupPins.set(s, 0)
+		defer g.backupPins.remove(s)
 	} else { // a pinned checkpoint would keep this replica from installing a snapshot
 		defer context.AfterFunc(g.exports.currentContext(), func() { ctx.cancel(errExportReplaced) })()
 	}

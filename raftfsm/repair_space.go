@@ -91,7 +91,7 @@ func (r *repairAttempt) replaceInPlace(ctx context.Context, minIndex uint64) err
 		if err := g.clearStore(ctx); err != nil {
 			return err
 		}
-		_ = g.pollUntil(errNoRoom, func() (bool, error) { // the files are removed in the background
+		_ = g.pollUntil(1, errNoRoom, func() (bool, error) { // the files are removed in the background
 			return g.opts.Repair.Engine.Store().Metrics().DiskBytes < spaceCheckBytes, nil
 		})
 	}
@@ -117,12 +117,9 @@ func (r *repairAttempt) verifySource(ctx context.Context, s *repairSource, minIn
 
 // clearStore empties the store, and leaves the replica halted.
 func (g *Group) clearStore(ctx context.Context) error {
-	var result error
-	err := g.restartForInstall(ctx, func(ctx context.Context, _ *instance) *applyPacer {
+	return g.restartForInstall(ctx, func(ctx context.Context, _ *instance) (*applyPacer, error) {
 		g.damage.failed.Store(nil)
 		g.halt(errDamaged)
-		result = g.opts.Repair.Engine.Clear(ctx)
-		return nil
+		return nil, g.opts.Repair.Engine.Clear(ctx)
 	})
-	return errors.Join(err, result)
 }

@@ -1,9 +1,13 @@
 package raftfsm
 
 import (
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // This file has the accessors and shorthands that only tests use.
@@ -31,4 +35,43 @@ func (m *MemoryStable) Group(id uint32) raft.StableStore { return newGroupStable
 // retain sets the limits of the retained log.
 func (o *Options) retain(keep, pin int64) {
 	o.RetainLimits = func() (int64, int64) { return keep, pin }
+}
+
+// MemoryStable is a stable store without a file.
+type MemoryStable struct {
+	mu struct {
+		lock.Leaf
+		records map[string][]byte
+	}
+}
+
+// NewMemoryStable returns an empty MemoryStable.
+func NewMemoryStable() *MemoryStable {
+	m := &MemoryStable{}
+	m.mu.records = make(map[string][]byte)
+	return m
+}
+
+func (m *MemoryStable) get(key []byte) ([]byte, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	v, ok := m.mu.records[string(key)]
+	if !ok {
+		return nil, errNotFound
+	}
+	return slices.Clone(v), nil
+}
+
+func (m *MemoryStable) put(key, value []byte) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.records[string(key)] = slices.Clone(value)
+	return nil
+}
+
+// all returns the records by key.
+func (m *MemoryStable) all() map[string][]byte {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return maps.Clone(m.mu.records)
 }

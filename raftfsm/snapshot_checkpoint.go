@@ -64,7 +64,7 @@ func (b *pendingCheckpoint) Release() { b.checkpoint.Cancel() }
 // snapshotStore presents the store's last checkpoint to Raft as a snapshot. It stores nothing itself.
 type snapshotStore struct {
 	engine Engine
-	pins   *checkpointPins
+	pins   *logPins
 
 	standIn *raft.SnapshotMeta // listed instead of the checkpoint if set; see standInSnapshot
 }

@@ -171,7 +171,7 @@ func TestSnapshotStoreRejectsStreaming(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	store := &snapshotStore{engine: e, pins: &checkpointPins{}}
+	store := &snapshotStore{engine: e, pins: &logPins{}}
 	foreign, err := store.Create(1, 5000, 9, raft.Configuration{}, 1, nil)
 	if err != nil {
 		t.Fatal(err)

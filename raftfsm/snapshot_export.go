@@ -51,13 +51,13 @@ func (x *exportCanceler) cancelAll() {
 // closed before the group.
 func (g *Group) Export() (*Export, error) {
 	x := &Export{group: g, context: g.exports.currentContext()}
-	g.backupPins.pinExport(x, 0) // retain the whole log until the checkpoint's index is known
+	g.backupPins.set(x, 0) // retain the whole log until the checkpoint's index is known
 	var err error
 	if x.pinned, err = g.opts.Engine.PinCheckpoint(); err != nil {
-		g.backupPins.unpinExport(x)
+		g.backupPins.remove(x)
 		return nil, err
 	}
-	g.backupPins.pinExport(x, x.Index())
+	g.backupPins.set(x, x.Index())
 	return x, nil
 }
 
@@ -89,6 +89,6 @@ func (x *Export) SetLogLease(name string) { x.lease = name }
 // Close unpins the checkpoint. The log after it is retained for another LendTime.
 func (x *Export) Close() error {
 	x.group.RenewLogLease(x.lease, x.Index())
-	x.group.backupPins.unpinExport(x)
+	x.group.backupPins.remove(x)
 	return x.pinned.Close()
 }

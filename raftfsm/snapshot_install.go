@@ -197,11 +197,11 @@ func (g *Group) evaluateOffer(o offer) offerReply {
 // stopped. It returns the reply for the sender.
 func (g *Group) installSnapshot(ctx context.Context, o offer, staged StagedCheckpoint) offerReply {
 	var v offerReply
-	err := g.restartForInstall(ctx, func(ctx context.Context, old *instance) (pace *applyPacer) {
+	err := g.restartForInstall(ctx, func(ctx context.Context, old *instance) (pace *applyPacer, _ error) {
 		if v = g.replaceStore(ctx, old, o, staged); v.kind == replyHave {
 			pace = g.newApplyPacer()
 		}
-		return pace
+		return pace, nil
 	})
 	if err != nil {
 		return failedReply(err)
@@ -210,7 +210,7 @@ func (g *Group) installSnapshot(ctx context.Context, o offer, staged StagedCheck
 }
 
 // restartForInstall aborts open exports and restarts Raft. install runs while Raft is stopped, within Timeouts.Drain.
-func (g *Group) restartForInstall(ctx context.Context, install func(ctx context.Context, old *instance) *applyPacer) error {
+func (g *Group) restartForInstall(ctx context.Context, install func(ctx context.Context, old *instance) (*applyPacer, error)) error {
 	g.restartMu.Lock()
 	defer g.restartMu.Unlock()
 	if g.context.Err() != nil {
@@ -219,7 +219,7 @@ func (g *Group) restartForInstall(ctx context.Context, install func(ctx context.
 	ctx, cancel := context.WithTimeout(ctx, g.opts.Timeouts.Drain)
 	defer cancel()
 	g.exports.cancelAll()
-	return g.restart(ctx, func(old *instance) *applyPacer { return install(ctx, old) })
+	return g.restart(ctx, func(old *instance) (*applyPacer, error) { return install(ctx, old) })
 }
 
 // replaceStore evaluates the offer again, persists its term, and installs the staged snapshot if it is still needed.
@@ -232,14 +232,14 @@ func (g *Group) replaceStore(ctx context.Context, old *instance, o offer, staged
 	if v.kind == replyStaleTerm || v.kind == replyFailed {
 		return v
 	}
-	if err := g.raiseTerm(o.term); err != nil {
+	if err := raiseTerm(g.stable, o.term); err != nil {
 		return failedReply(err)
 	}
 	if v.kind == replyHave {
 		return v
 	}
 	if err := staged.Install(ctx); err != nil {
-		if durable, _, _, _, _ := g.opts.Engine.Durable(); durable == o.index {
+		if g.durableIndex() == o.index {
 			g.opts.Fatal(fmt.Errorf("shard %d: a snapshot is in the store but cannot be used: %w", g.opts.Group, err))
 		}
 		return failedReply(err)
@@ -248,13 +248,4 @@ func (g *Group) replaceStore(ctx context.Context, old *instance, o offer, staged
 	g.markIntact()
 	g.opts.Logger.Info("a snapshot has been installed", "shard", g.opts.Group, "index", o.index, "term", o.termAtIndex)
 	return offerReply{kind: replyHave, term: o.term, index: o.index}
-}
-
-// raiseTerm persists term if it is higher than this replica's term.
-func (g *Group) raiseTerm(term uint64) error {
-	current, err := stableUint64(g.opts.Stable, keyCurrentTerm)
-	if err != nil || current >= term {
-		return err
-	}
-	return g.stable.SetUint64(keyCurrentTerm, term)
 }

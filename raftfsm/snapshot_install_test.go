@@ -490,20 +490,20 @@ func TestLogPinsTrackFollowersAndCheckpoints(t *testing.T) {
 		t.Fatalf("the pin of a follower that lacks a few large entries is at %d, want 501", at)
 	}
 	x := &openCheckpoint{}
-	err := p.pinCheckpoint(x, func() (uint64, error) {
-		if at := p.list(7); !slices.Equal(at, []uint64{7}) {
-			t.Fatal("the log is not fully pinned while a checkpoint is being opened: ", at)
-		}
-		return 300, nil
-	})
-	if at := p.list(7); err != nil || !slices.Equal(at, []uint64{300}) {
-		t.Fatal(at, err)
+	p.set(x, 0)
+	if at := p.list(7); !slices.Equal(at, []uint64{7}) {
+		t.Fatal("the log is not fully pinned while a checkpoint is being opened: ", at)
 	}
-	p.unpinCheckpoint(x)
+	p.set(x, 300)
+	if at := p.list(7); !slices.Equal(at, []uint64{300}) {
+		t.Fatal(at)
+	}
+	p.remove(x)
 	c.configure(voter("self"))
 	g.followers.dropRemoved()
-	if err := p.pinCheckpoint(x, func() (uint64, error) { return 0, errUnreachable }); err == nil {
-		t.Fatal("pinCheckpoint ignored the error")
+	withoutCheckpoint := &snapshotStore{engine: openFakeEngine(&fakeDisk{}), pins: p}
+	if _, _, err := withoutCheckpoint.Open(""); err == nil {
+		t.Fatal("Open ignored the error")
 	}
 	if g.isLogPinned() {
 		t.Fatal("the log is still pinned")

@@ -22,25 +22,22 @@ type SnapshotDialer func(ctx context.Context, id raft.ServerID, address raft.Ser
 type openCheckpoint struct {
 	pinned PinnedCheckpoint
 	meta   *raft.SnapshotMeta // shared with Raft, which reads it again after InstallSnapshot returns
-	pins   *checkpointPins
+	pins   *logPins
 }
 
 // Open pins the last checkpoint and the log after it. It ignores the requested ID.
-func (s *snapshotStore) Open(string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+func (s *snapshotStore) Open(string) (_ *raft.SnapshotMeta, _ io.ReadCloser, err error) {
 	x := &openCheckpoint{pins: s.pins}
-	err := s.pins.pinCheckpoint(x, func() (_ uint64, err error) {
-		if x.pinned, err = s.engine.PinCheckpoint(); err != nil {
-			return 0, err
-		}
-		h := x.pinned.Header()
-		if x.meta, err = snapshotMeta(h.Index, h.Term, h.Configuration, h.ConfigurationIndex); err != nil {
-			return 0, errors.Join(err, x.pinned.Close())
-		}
-		return h.Index, nil
-	})
-	if err != nil {
+	s.pins.set(x, 0) // until the checkpoint's index is known
+	if x.pinned, err = s.engine.PinCheckpoint(); err != nil {
+		s.pins.remove(x)
 		return nil, nil, fmt.Errorf("open the last checkpoint: %w", err)
 	}
+	h := x.pinned.Header()
+	if x.meta, err = snapshotMeta(h.Index, h.Term, h.Configuration, h.ConfigurationIndex); err != nil {
+		return nil, nil, errors.Join(err, x.Close())
+	}
+	s.pins.set(x, h.Index)
 	return x.meta, x, nil
 }
 
@@ -51,7 +48,7 @@ func (x *openCheckpoint) Read([]byte) (int, error) {
 
 // Close unpins the checkpoint and the log.
 func (x *openCheckpoint) Close() error {
-	x.pins.unpinCheckpoint(x)
+	x.pins.remove(x)
 	return x.pinned.Close()
 }
 

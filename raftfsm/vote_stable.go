@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"maps"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -36,7 +35,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // recordStore is the key-value storage beneath a stable store. A put is durable when it returns.
 type recordStore interface {
 	get(key []byte) ([]byte, error) // returns a copy, or errNotFound
-	put(key, value []byte) error
+	put(key, value []byte) error    // retains value
 }
 
 // groupStable is one group's part of a stable store.
@@ -48,7 +47,6 @@ type groupStable struct {
 		lock.Mutex[stableLock]
 		voteTerm    uint64 // buffered until the candidate is written
 		hasVoteTerm bool
-		numbers     map[string]uint64 // cache of stored numbers, used to skip redundant writes
 	}
 }
 
@@ -57,7 +55,6 @@ var _ raft.StableStore = (*groupStable)(nil)
 func newGroupStable(r recordStore, group uint32) *groupStable {
 	s := &groupStable{records: r}
 	binary.BigEndian.PutUint32(s.prefix[:], group)
-	s.mu.numbers = make(map[string]uint64)
 	return s
 }
 
@@ -92,15 +89,10 @@ func (s *groupStable) SetUint64(key []byte, v uint64) error {
 		s.mu.voteTerm, s.mu.hasVoteTerm = v, true
 		return nil
 	}
-	if stored, ok := s.mu.numbers[string(key)]; ok && stored == v {
+	if stored, err := s.GetUint64(key); err == nil && stored == v {
 		return nil
 	}
-	delete(s.mu.numbers, string(key))
-	if err := s.write(key, binary.LittleEndian.AppendUint64(nil, v)); err != nil {
-		return err
-	}
-	s.mu.numbers[string(key)] = v
-	return nil
+	return s.write(key, binary.LittleEndian.AppendUint64(nil, v))
 }
 
 // GetUint64 reads a number, or returns errNotFound.
@@ -109,8 +101,6 @@ func (s *groupStable) GetUint64(key []byte) (uint64, error) {
 		term, _, err := s.readVote()
 		return term, err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	b, err := s.read(key)
 	if err != nil {
 		return 0, err
@@ -118,9 +108,7 @@ func (s *groupStable) GetUint64(key []byte) (uint64, error) {
 	if len(b) != 8 {
 		return 0, fmt.Errorf("%w: %s is not a number", ErrStable, key)
 	}
-	v := binary.LittleEndian.Uint64(b)
-	s.mu.numbers[string(key)] = v
-	return v, nil
+	return binary.LittleEndian.Uint64(b), nil
 }
 
 // readVote returns the stored vote, or errNotFound if there is none.
@@ -172,43 +160,4 @@ func isIntactRecord(key, value []byte) bool {
 
 func checksum(key, contents []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, contents)
-}
-
-// MemoryStable is an in-memory counterpart of StableFile.
-type MemoryStable struct {
-	mu struct {
-		lock.Leaf
-		records map[string][]byte
-	}
-}
-
-// NewMemoryStable returns an empty MemoryStable.
-func NewMemoryStable() *MemoryStable {
-	m := &MemoryStable{}
-	m.mu.records = make(map[string][]byte)
-	return m
-}
-
-func (m *MemoryStable) get(key []byte) ([]byte, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	v, ok := m.mu.records[string(key)]
-	if !ok {
-		return nil, errNotFound
-	}
-	return slices.Clone(v), nil
-}
-
-func (m *MemoryStable) put(key, value []byte) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.mu.records[string(key)] = slices.Clone(value)
-	return nil
-}
-
-// all returns the records by key.
-func (m *MemoryStable) all() map[string][]byte {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return maps.Clone(m.mu.records)
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -32,7 +33,7 @@ type StableFile struct {
 
 	busy    chan struct{} // a lock that is held during I/O; it guards bolt, and changes of the records
 	bolt    *bbolt.DB
-	records *MemoryStable
+	records atomic.Pointer[map[string][]byte] // replaced, never modified
 	// writeFailed means that the file must be replaced. After a failed sync, ext4 may lose later writes to the same blocks.
 	writeFailed bool
 }
@@ -51,7 +52,7 @@ func OpenStable(path string, try ...func(write func() error) error) (*StableFile
 	if len(try) > 0 {
 		f.try = try[0]
 	}
-	f.records = NewMemoryStable()
+	f.records.Store(&map[string][]byte{})
 	old, err := os.Open(path)
 	if err == nil {
 		defer old.Close()
@@ -92,9 +93,7 @@ func (f *StableFile) load(file *os.File) error {
 		return err
 	}
 	records, err := decodeStableFile(content)
-	for key, value := range records {
-		err = errors.Join(err, f.records.put([]byte(key), value))
-	}
+	f.records.Store(&records)
 	return err
 }
 
@@ -132,7 +131,7 @@ func (f *StableFile) writeReplacement() (bolt *bbolt.DB, err error) {
 	}
 	err = bolt.Update(func(tx *bbolt.Tx) error {
 		bucket, err := tx.CreateBucket(stableBucket)
-		for key, value := range f.records.all() {
+		for key, value := range *f.records.Load() {
 			if err == nil {
 				err = bucket.Put([]byte(key), value)
 			}
@@ -179,7 +178,7 @@ func (f *StableFile) compareWithDisk() (damage, err error) {
 		return damage, nil
 	}
 	records, damage := decodeStableFile(content)
-	if damage == nil && !maps.EqualFunc(records, f.records.all(), bytes.Equal) {
+	if damage == nil && !maps.EqualFunc(records, *f.records.Load(), bytes.Equal) {
 		damage = errors.New("the records differ from those that were written")
 	}
 	return damage, nil
@@ -209,7 +208,13 @@ func (f *StableFile) Close() error {
 	return nil
 }
 
-func (f *StableFile) get(key []byte) ([]byte, error) { return f.records.get(key) }
+func (f *StableFile) get(key []byte) ([]byte, error) {
+	value, ok := (*f.records.Load())[string(key)]
+	if !ok {
+		return nil, errNotFound
+	}
+	return bytes.Clone(value), nil
+}
 
 func (f *StableFile) put(key, value []byte) error {
 	defer f.acquire()()
@@ -226,7 +231,10 @@ func (f *StableFile) put(key, value []byte) error {
 	if err := f.try(func() error { return catchCorruption(write) }); err != nil {
 		return fmt.Errorf("write to %s: %w", f.path, err)
 	}
-	return f.records.put(key, value)
+	records := maps.Clone(*f.records.Load())
+	records[string(key)] = value
+	f.records.Store(&records)
+	return nil
 }
 
 // catchCorruption calls do, and converts a panic or memory fault into an error that wraps ErrStable. bbolt panics on

@@ -224,8 +224,8 @@ func TestStableFileIsCompatibleWithEarlierReleases(t *testing.T) {
 	must(t, bolt.Close())
 	f, err := OpenStable(path)
 	must(t, err)
-	if damage, err := f.Scrub(); damage != nil || err != nil || len(f.records.all()) != groups {
-		t.Errorf("%d of %d records: %v, %v", len(f.records.all()), groups, damage, err)
+	if damage, err := f.Scrub(); damage != nil || err != nil || len(*f.records.Load()) != groups {
+		t.Errorf("%d of %d records: %v, %v", len(*f.records.Load()), groups, damage, err)
 	}
 	must(t, f.Close())
 	bolt = openEarlier()
@@ -250,7 +250,7 @@ func TestFlippedBitInTheStableFileChangesNoRecord(t *testing.T) {
 	for at := range content {
 		for bit := 0; bit < 8 && at%os.Getpagesize() < 256; bit++ {
 			content[at] ^= 1 << bit
-			if got, err := decodeStableFile(content); err == nil && !maps.EqualFunc(got, f.records.all(), bytes.Equal) {
+			if got, err := decodeStableFile(content); err == nil && !maps.EqualFunc(got, *f.records.Load(), bytes.Equal) {
 				t.Errorf("bit %d of byte %d: got %q", bit, at, got)
 			}
 			content[at] ^= 1 << bit

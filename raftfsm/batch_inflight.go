@@ -87,7 +87,7 @@ func (f *inFlight) add(p *Proposal, footprint engine.Footprint, proposedAt time.
 	return f.mu.lastNumber, nil
 }
 
-// refuse queues a proposal for the reaper to fail with err. After stopRefusals it returns false, and the caller must
+// refuse queues a proposal for the reaper to fail with err. After the final takeRefused it returns false, and the caller must
 // complete the proposal.
 func (f *inFlight) refuse(p *Proposal, err error) bool {
 	f.mu.Lock()
@@ -99,19 +99,12 @@ func (f *inFlight) refuse(p *Proposal, err error) bool {
 	return true
 }
 
-// stopRefusals makes later calls of refuse fail. It precedes the final takeRefused.
-func (f *inFlight) stopRefusals() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.mu.refusalsStopped = true
-}
-
-// takeRefused removes and returns the refused proposals.
-func (f *inFlight) takeRefused() []refusal {
+// takeRefused removes and returns the refused proposals. If isFinal is set, later calls of refuse fail.
+func (f *inFlight) takeRefused(isFinal bool) []refusal {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	r := f.mu.refused
-	f.mu.refused = nil
+	f.mu.refused, f.mu.refusalsStopped = nil, f.mu.refusalsStopped || isFinal
 	return r
 }
 

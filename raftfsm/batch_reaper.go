@@ -47,9 +47,9 @@ func (g *Group) reapOnce(stalled bool, progress *entryProgress) {
 	if !g.isFSMQueueLong() {
 		g.gate.resetIfStuck()
 	}
-	g.confirmer.probeAllIfSlow()
+	g.confirmer.probeAllOlderThan(slowProbeThreshold) // a probed voter may be unresponsive
 	g.confirmer.expire(g.opts.Uptime() - g.opts.Timeouts.Proof)
-	for _, r := range g.inFlight.takeRefused() {
+	for _, r := range g.inFlight.takeRefused(false) {
 		r.proposal.complete(r.err)
 	}
 	now := g.runningTime(g.clock.tick())
@@ -120,11 +120,10 @@ func (g *Group) awaitFutures() {
 // failRemaining fails all pending proposals with err, and all refused ones with their own errors. Raft must have
 // stopped.
 func (g *Group) failRemaining(err error) {
-	g.inFlight.stopRefusals()
 	for _, p := range g.inFlight.expire(math.MaxInt64) {
 		p.complete(err)
 	}
-	for _, r := range g.inFlight.takeRefused() {
+	for _, r := range g.inFlight.takeRefused(true) {
 		r.proposal.complete(r.err)
 	}
 }

@@ -41,15 +41,9 @@ const (
 	roleSpare                    // they were
 )
 
-// roleInCommit returns the role of a follower that is about to be recorded as having the entries up to index. It counts
-// the leader as having them.
+// roleInCommit returns the role of a follower that is about to be recorded as having the entries up to index.
 func (p *confirmer) roleInCommit(id raft.ServerID, term, index uint64) commitRole {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if term != p.mu.term {
-		return roleNone
-	}
-	switch onQuorum, votes := p.isOnQuorumWithoutLocked(id, index); {
+	switch onQuorum, votes := p.isOnQuorumWithout(id, term, index); {
 	case !votes:
 		return roleNone
 	case onQuorum:
@@ -59,18 +53,19 @@ func (p *confirmer) roleInCommit(id raft.ServerID, term, index uint64) commitRol
 }
 
 // isOnQuorum reports whether a quorum has the entries up to index.
-func (p *confirmer) isOnQuorum(term, index uint64) (onQuorum bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if term == p.mu.term {
-		onQuorum, _ = p.isOnQuorumWithoutLocked("", index)
-	}
+func (p *confirmer) isOnQuorum(term, index uint64) bool {
+	onQuorum, _ := p.isOnQuorumWithout("", term, index)
 	return onQuorum
 }
 
-// isOnQuorumWithoutLocked reports whether a quorum without the given follower has the entries up to index, and whether that
-// follower is a voter.
-func (p *confirmer) isOnQuorumWithoutLocked(id raft.ServerID, index uint64) (onQuorum, votes bool) {
+// isOnQuorumWithout reports whether a quorum without the given follower has the entries up to index, and whether that
+// follower is a voter. It counts the leader as having them.
+func (p *confirmer) isOnQuorumWithout(id raft.ServerID, term, index uint64) (onQuorum, votes bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if term != p.mu.term {
+		return false, false
+	}
 	p.refreshVotersLocked()
 	voters, copies := len(p.mu.voters), 0
 	if p.mu.selfVotes {

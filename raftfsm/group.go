@@ -61,7 +61,7 @@ type Group struct {
 	isCopying    atomic.Bool // a snapshot or the files of a store are arriving
 	needs        needTracker
 	lag          lagTimer
-	exports      exportCanceler
+	exports      atomic.Pointer[exportScope]
 	restartMu    lock.Mutex[restartLock] // held while the running instance is replaced, and by Close
 	tasks        sync.WaitGroup          // goroutines that receive snapshots, transfer leadership, restart Raft or prefetch the log
 	holds        holdState
@@ -103,6 +103,7 @@ func newGroup(o Options) *Group {
 	g.gate.submit, g.gate.now = g.submitToRaft, o.Uptime
 	g.context, g.cancel = context.WithCancel(context.Background())
 	g.closing = g.context.Done()
+	g.renewExports()
 	g.sentry = newSentry(g)
 	g.followers = newFollowerSet(g)
 	g.confirmer = newConfirmer(g)
@@ -228,7 +229,7 @@ func (g *Group) close(ctx context.Context) error {
 		err = errors.Join(err, fmt.Errorf("shard %d: stop Raft: %w", g.opts.Group, e))
 	}
 	g.followers.logSync.close()
-	g.confirmer.wait()
+	g.confirmer.goroutines.Wait() // the probes end with the transport
 	close(g.stop)
 	g.failRemaining(fmt.Errorf("%w: %w", ErrIndeterminate, ErrClosed))
 	g.goroutines.Wait()

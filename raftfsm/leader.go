@@ -64,7 +64,9 @@ func (g *Group) ServesAlone() bool {
 // Prove requests a leadership confirmation and calls done exactly once: with nil as soon as Proven reaches after, or
 // with ErrBusy, ErrClosed, ErrNotLeader or, after Timeouts.Proof, ErrUnproven. done may be called before Prove returns
 // or from any goroutine, and must not block. Concurrent calls share heartbeats.
-func (g *Group) Prove(after time.Duration, done func(error)) { g.confirmer.confirm(after, done) }
+func (g *Group) Prove(after time.Duration, done func(error)) {
+	g.confirmer.await(waiter{after: after, done: done})
+}
 
 // Votes reports whether this replica is a voter in the latest configuration.
 func (g *Group) Votes() bool { return isVoter(g.latestConfiguration().Servers, g.opts.ID) }

@@ -144,9 +144,7 @@ func (p *confirmer) probeStateLocked(f *follower) *probeState {
 func (p *confirmer) reloadVoters() {
 	p.mu.Lock()
 	p.invalidateVotersLocked()
-	ready := p.takeConfirmedLocked()
-	p.mu.Unlock()
-	completeWaiters(ready, nil)
+	p.unlockAndComplete(p.takeConfirmedLocked(), nil)
 }
 
 // noteEcho records that a replica was still in the given term when it got a probe that was sent at the given time.
@@ -167,9 +165,15 @@ func (p *confirmer) hasWaiters() bool {
 // completeConfirmed completes the waiters for which leadership is confirmed.
 func (p *confirmer) completeConfirmed() {
 	p.mu.Lock()
-	ready := p.takeConfirmedLocked()
+	p.unlockAndComplete(p.takeConfirmedLocked(), nil)
+}
+
+// unlockAndComplete releases the lock, and then calls each waiter's done function with err.
+func (p *confirmer) unlockAndComplete(waiters []waiter, err error) {
 	p.mu.Unlock()
-	completeWaiters(ready, nil)
+	for _, w := range waiters {
+		w.done(err)
+	}
 }
 
 // takeConfirmedLocked removes and returns the waiters for which leadership is confirmed.
@@ -234,13 +238,6 @@ func (p *confirmer) takeWaitersLocked(match func(waiter) bool) (taken []waiter) 
 	return taken
 }
 
-// completeWaiters calls each waiter's done function with err.
-func completeWaiters(waiters []waiter, err error) {
-	for _, w := range waiters {
-		w.done(err)
-	}
-}
-
 // quorumTimeLocked returns the latest time t such that a quorum has acknowledged messages sent in the given term at
 // or after t, or unconfirmed if there is no such time.
 func (p *confirmer) quorumTimeLocked(term uint64) time.Duration {
@@ -301,11 +298,6 @@ func (p *confirmer) confirmedUntil() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.progressLocked(term).until()
-}
-
-// confirm implements Group.Prove.
-func (p *confirmer) confirm(after time.Duration, done func(error)) {
-	p.await(waiter{after: after, done: done})
 }
 
 // await completes w now or later.
@@ -419,10 +411,6 @@ func (p *confirmer) sendHeartbeat(to raft.Server, term uint64) {
 // slowProbeThreshold is how long a confirmation waits for the chosen voters before other voters are probed too.
 const slowProbeThreshold = 20 * time.Millisecond
 
-// probeAllIfSlow probes all voters if the oldest waiter has waited for slowProbeThreshold, which suggests that a probed
-// voter is unresponsive.
-func (p *confirmer) probeAllIfSlow() { p.probeAllOlderThan(slowProbeThreshold) }
-
 // probeAllOlderThan probes all voters if a waiter has at least the given age.
 func (p *confirmer) probeAllOlderThan(age time.Duration) {
 	p.mu.Lock()
@@ -465,31 +453,19 @@ func (p *confirmer) finishProbe(state *probeState, err error) bool {
 // leadershipMayHaveChanged fails all waiters with ErrNotLeader if this replica does not lead.
 func (p *confirmer) leadershipMayHaveChanged() {
 	p.mu.Lock()
-	var all []waiter
-	if _, ok := p.leadingTerm(); !ok {
-		all, p.mu.waiters = p.mu.waiters, nil
-	}
-	p.mu.Unlock()
-	completeWaiters(all, ErrNotLeader)
+	_, leads := p.leadingTerm()
+	p.unlockAndComplete(p.takeWaitersLocked(func(waiter) bool { return !leads }), ErrNotLeader)
 }
 
 // expire fails the waiters registered at or before the given time with ErrUnproven.
 func (p *confirmer) expire(since time.Duration) {
 	p.mu.Lock()
-	late := p.takeWaitersLocked(func(w waiter) bool { return w.createdAt <= since })
-	p.mu.Unlock()
-	completeWaiters(late, ErrUnproven)
+	p.unlockAndComplete(p.takeWaitersLocked(func(w waiter) bool { return w.createdAt <= since }), ErrUnproven)
 }
 
 // close fails all current and future waiters with ErrClosed.
 func (p *confirmer) close() {
 	p.mu.Lock()
 	p.mu.closed = true
-	all := p.mu.waiters
-	p.mu.waiters = nil
-	p.mu.Unlock()
-	completeWaiters(all, ErrClosed)
+	p.unlockAndComplete(p.takeWaitersLocked(func(waiter) bool { return true }), ErrClosed)
 }
-
-// wait waits for all probes to end. The transport must be closed first.
-func (p *confirmer) wait() { p.goroutines.Wait() }

@@ -63,7 +63,7 @@ func newTestConfirmer(t *testing.T, servers ...raft.Server) *testConfirmer {
 	t.Cleanup(func() {
 		c.close()
 		for done := make(chan struct{}); ; {
-			go func() { c.wait(); close(done) }()
+			go func() { c.goroutines.Wait(); close(done) }()
 			for {
 				select {
 				case w := <-c.probes:
@@ -155,7 +155,7 @@ type proofResult chan error
 
 func (c *testConfirmer) prove(after time.Duration) proofResult {
 	v := make(proofResult, 2)
-	c.confirm(after, func(err error) { v <- err })
+	c.await(waiter{after: after, done: func(err error) { v <- err }})
 	return v
 }
 
@@ -328,7 +328,7 @@ func TestConfirmationOutcomes(t *testing.T) {
 func TestConfirmationReturnsErrBusyAtWaiterLimit(t *testing.T) {
 	c := newTestConfirmer(t, voter("self"), voter("a"), voter("b"))
 	for range maxWaiters {
-		c.confirm(1, func(error) {})
+		c.await(waiter{after: 1, done: func(error) {}})
 	}
 	c.prove(1).wantResult(t, ErrBusy)
 }
@@ -368,7 +368,7 @@ func TestConcurrentConfirmationsShareProbes(t *testing.T) {
 		v.wantResult(t, nil)
 	}
 	c.close()
-	c.wait()
+	c.goroutines.Wait()
 	if len(c.probes) != 0 {
 		t.Fatal("a probe was sent with no confirmation pending")
 	}
@@ -380,12 +380,12 @@ func TestSlowProbeFallsBackToOtherVoters(t *testing.T) {
 	c.noteSend(&raft.AppendEntriesRequest{Term: 3})
 	one := c.prove(10)
 	a := <-c.probes
-	c.probeAllIfSlow()
+	c.probeAllOlderThan(slowProbeThreshold)
 	if len(c.probes) != 0 {
 		t.Fatal("all voters were probed before slowProbeThreshold")
 	}
 	c.at(10 + int64(slowProbeThreshold))
-	c.probeAllIfSlow()
+	c.probeAllOlderThan(slowProbeThreshold)
 	b := <-c.probes
 	if a.to != "a" || b.to != "b" {
 		t.Fatal(a.to, b.to)
@@ -400,7 +400,7 @@ func TestSlowProbeFallsBackToOtherVoters(t *testing.T) {
 	two.wantResult(t, nil)
 	a.answer <- nil
 	c.close()
-	c.wait()
+	c.goroutines.Wait()
 }
 
 // TestFailedProbeIsRetriedAfterDelay also checks that responses to Raft's own requests count during the delay.
@@ -409,9 +409,9 @@ func TestFailedProbeIsRetriedAfterDelay(t *testing.T) {
 	c.noteSend(&raft.AppendEntriesRequest{Term: 3})
 	one := c.prove(10)
 	(<-c.probes).answer <- errUnreachable
-	c.wait()
+	c.goroutines.Wait()
 	two := c.at(59).prove(20)
-	c.wait()
+	c.goroutines.Wait()
 	if len(c.probes) != 0 {
 		t.Fatal("the voter was probed again before retryDelay")
 	}

@@ -6,10 +6,8 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"maps"
 	"net"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -69,7 +67,7 @@ func NewNetwork(o NetworkOptions) *Network {
 	service := peer.Service{Kind: peer.Raft, Group: cmp.Or(o.Link, o.Group)}
 	s := &streamLayer{Listener: o.Endpoint.Serve(service), endpoint: o.Endpoint, service: service}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.mu.conns = make(map[*streamConn]struct{})
+	s.mu.inbound = map[raft.ServerID]int{}
 	config := &raft.NetworkTransportConfig{
 		Stream:  s,
 		MaxPool: pooledConns,
@@ -98,7 +96,7 @@ func (n *Network) LocalAddr() raft.ServerAddress { return n.address }
 func (n *Network) Close() error {
 	err := n.NetworkTransport.Close()
 	n.CloseStreams()
-	n.stream.closeConns()
+	n.stream.openConns.Wait()
 	return err
 }
 
@@ -183,7 +181,7 @@ func (n *Network) notifyDisconnects(wake func()) {
 func (n *Network) isConnected(id raft.ServerID) bool {
 	n.stream.mu.Lock()
 	defer n.stream.mu.Unlock()
-	return n.stream.isConnectedLocked(id)
+	return n.stream.mu.inbound[id] > 0
 }
 
 func (n *Network) probe(ctx context.Context, id raft.ServerID, at raft.ServerAddress) probeResult {
@@ -200,32 +198,20 @@ func (n *Network) probe(ctx context.Context, id raft.ServerID, at raft.ServerAdd
 	return probeFailed
 }
 
-// streamLayer implements raft.StreamLayer on one group's service of the endpoint. It tracks every connection that the
-// transport has not closed yet.
+// streamLayer implements raft.StreamLayer on one group's service of the endpoint.
 type streamLayer struct {
 	net.Listener
-	endpoint *peer.Endpoint
-	service  peer.Service
-	ctx      context.Context // cancelled when the transport closes
-	cancel   context.CancelCauseFunc
-	// counts the connections in mu.conns
-	openConns sync.WaitGroup
+	endpoint  *peer.Endpoint
+	service   peer.Service
+	ctx       context.Context // cancelled under mu when the transport closes, which closes its connections
+	cancel    context.CancelCauseFunc
+	openConns sync.WaitGroup // those that the transport has not closed yet
 
 	mu struct {
 		lock.Leaf
-		closed       bool
-		conns        map[*streamConn]struct{}
-		onDisconnect func() // see peerMonitor; may be nil
+		inbound      map[raft.ServerID]int // the number of open connections by their dialer
+		onDisconnect func()                // see peerMonitor; may be nil
 	}
-}
-
-func (s *streamLayer) isConnectedLocked(id raft.ServerID) bool {
-	for c := range s.mu.conns {
-		if c.dialer == id {
-			return true
-		}
-	}
-	return false
 }
 
 // Accept returns the next connection.
@@ -255,63 +241,53 @@ func dialReplica(ctx context.Context, e *peer.Endpoint, at raft.ServerAddress, s
 	return e.DialNode(ctx, DialAddress(at), node, s)
 }
 
-// Close stops accepting and dialing. NetworkTransport calls it. Existing connections stay open until closeConns.
+// Close stops accepting and dialing, and closes the underlying connections. NetworkTransport calls it.
 func (s *streamLayer) Close() error {
+	s.mu.Lock()
 	s.cancel(raft.ErrTransportShutdown)
+	s.mu.Unlock()
 	return s.Listener.Close()
 }
 
-// track registers and wraps a new connection. After closeConns it closes the connection and fails.
+// track registers and wraps a new connection. dialer is the replica that has opened it, or "" if this one has. After Close, track
+// closes the connection and fails.
 func (s *streamLayer) track(c net.Conn, dialer raft.ServerID) (net.Conn, error) {
-	k := &streamConn{Conn: c, stream: s, dialer: dialer}
+	stop := context.AfterFunc(s.ctx, func() { _ = c.Close() })
 	s.mu.Lock()
-	closed := s.mu.closed
-	if !closed {
-		s.mu.conns[k] = struct{}{}
-		s.openConns.Add(1)
-	}
-	s.mu.Unlock()
-	if closed {
-		_ = c.Close()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
 		return nil, raft.ErrTransportShutdown
 	}
-	return k, nil
+	s.mu.inbound[dialer]++
+	s.openConns.Add(1)
+	return streamConn{c, sync.OnceFunc(func() {
+		stop()
+		s.untrack(dialer)
+	})}, nil
 }
 
 // untrack unregisters a closed connection.
-func (s *streamLayer) untrack(c *streamConn) {
+func (s *streamLayer) untrack(dialer raft.ServerID) {
 	defer s.openConns.Done()
 	s.mu.Lock()
-	delete(s.mu.conns, c)
-	wasLast, notify := c.dialer != "" && !s.isConnectedLocked(c.dialer), s.mu.onDisconnect
+	s.mu.inbound[dialer]--
+	wasLast, notify := s.mu.inbound[dialer] == 0, s.mu.onDisconnect
+	if wasLast {
+		delete(s.mu.inbound, dialer)
+	}
 	s.mu.Unlock()
-	if wasLast && notify != nil {
+	if wasLast && dialer != "" && notify != nil {
 		notify()
 	}
 }
 
-// closeConns closes all underlying connections and waits until the transport has closed its wrappers too.
-func (s *streamLayer) closeConns() {
-	s.mu.Lock()
-	s.mu.closed = true
-	conns := slices.Collect(maps.Keys(s.mu.conns))
-	s.mu.Unlock()
-	for _, c := range conns {
-		_ = c.Conn.Close()
-	}
-	s.openConns.Wait()
-}
-
 type streamConn struct {
 	net.Conn
-	stream *streamLayer
-	dialer raft.ServerID // the replica that has opened the connection; "" if this one has
-	once   sync.Once
+	untrack func()
 }
 
 // Close closes the connection and unregisters it.
-func (c *streamConn) Close() error {
-	err := c.Conn.Close()
-	c.once.Do(func() { c.stream.untrack(c) })
-	return err
+func (c streamConn) Close() error {
+	defer c.untrack()
+	return c.Conn.Close()
 }

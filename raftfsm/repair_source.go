@@ -43,7 +43,7 @@ func (g *Group) serveRepair(ctx *stallWatch, from io.Reader, to io.Writer) error
 		g.backupPins.set(s, 0)
 		defer g.backupPins.remove(s)
 	} else { // a pinned checkpoint would keep this replica from installing a snapshot
-		defer context.AfterFunc(g.exports.currentContext(), func() { ctx.cancel(errExportReplaced) })()
+		defer context.AfterFunc(g.exports.Load(), func() { ctx.cancel(errExportReplaced) })()
 	}
 	v := s.open(ctx, q)
 	if err := v.write(to); err != nil || v.kind != replyHave {

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-
-	"github.com/larder-db/larder/internal/lock"
 )
 
 // Export is the shard's last checkpoint, pinned so that it can be written to a destination other than a replica, such
@@ -18,39 +16,26 @@ type Export struct {
 	lease   string          // see SetLogLease
 }
 
-// exportCanceler aborts the open exports, which would otherwise prevent the installation of a snapshot.
-type exportCanceler struct {
-	lock.Leaf
-	context context.Context
-	cancel  context.CancelCauseFunc
-}
-
 var errExportReplaced = errors.New("the shard's state is being replaced by a snapshot")
 
-// currentContext returns the context for a new export.
-func (x *exportCanceler) currentContext() context.Context {
-	x.Lock()
-	defer x.Unlock()
-	if x.context == nil {
-		x.context, x.cancel = context.WithCancelCause(context.Background())
-	}
-	return x.context
+// exportScope is the context of the open exports, which would prevent the installation of a snapshot.
+type exportScope struct {
+	context.Context
+	cancel context.CancelCauseFunc
 }
 
-// cancelAll cancels the contexts of all open exports. Later exports are not affected.
-func (x *exportCanceler) cancelAll() {
-	x.Lock()
-	defer x.Unlock()
-	if x.cancel != nil {
-		x.cancel(errExportReplaced)
-		x.context, x.cancel = nil, nil
+// renewExports aborts the open exports. Later ones are not affected.
+func (g *Group) renewExports() {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	if old := g.exports.Swap(&exportScope{ctx, cancel}); old != nil {
+		old.cancel(errExportReplaced)
 	}
 }
 
 // Export pins the last checkpoint, and the log from its last entry on, until the result is closed. The result must be
 // closed before the group.
 func (g *Group) Export() (*Export, error) {
-	x := &Export{group: g, context: g.exports.currentContext()}
+	x := &Export{group: g, context: g.exports.Load()}
 	g.backupPins.set(x, 0) // retain the whole log until the checkpoint's index is known
 	var err error
 	if x.pinned, err = g.opts.Engine.PinCheckpoint(); err != nil {

@@ -218,7 +218,7 @@ func (g *Group) restartForInstall(ctx context.Context, install func(ctx context.
 	}
 	ctx, cancel := context.WithTimeout(ctx, g.opts.Timeouts.Drain)
 	defer cancel()
-	g.exports.cancelAll()
+	g.renewExports()
 	return g.restart(ctx, func(old *instance) (*applyPacer, error) { return install(ctx, old) })
 }
 

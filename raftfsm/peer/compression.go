@@ -23,8 +23,6 @@ type compressionOffer struct {
 	zone uint64 // a hash of the name, or 0 for none
 }
 
-const compressionOfferSize = 1 + 8
-
 func (o *Options) compressionOffer() compressionOffer {
 	offer := compressionOffer{mode: o.Compression}
 	if offer.mode == CompressAuto && o.TLS != nil {

@@ -120,7 +120,6 @@ func (e *encoder) encode(data []byte, continues bool) (blocks []byte, err error)
 type frameWriter struct {
 	to       io.Writer
 	encoders *encoderPool
-	turn     chan struct{} // held during Write; guards the other fields
 
 	hasStream bool // the other end has a decoder
 	unencoded int  // bytes that were sent plain for lack of an encoder
@@ -129,15 +128,13 @@ type frameWriter struct {
 }
 
 func newFrameWriter(to io.Writer, encoders *encoderPool) *frameWriter {
-	return &frameWriter{to: to, encoders: encoders, turn: make(chan struct{}, 1)}
+	return &frameWriter{to: to, encoders: encoders}
 }
 
 var frameBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// Write sends all of p before it returns, so compression delays no message.
+// Write sends all of p before it returns, so compression delays no message. Conn serializes the calls.
 func (w *frameWriter) Write(p []byte) (n int, err error) {
-	w.turn <- struct{}{}
-	defer func() { <-w.turn }()
 	buffer := frameBuffers.Get().(*[]byte)
 	defer frameBuffers.Put(buffer)
 	for n < len(p) && w.err == nil {

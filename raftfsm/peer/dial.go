@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -91,10 +92,8 @@ func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline tim
 		err = fmt.Errorf("%w: %w", errAuthority, err)
 	}
 	if err == nil {
+		peer.verdict = cmp.Or(peer.verdict, checkCompatibility(self, peer, s))
 		err = verdictError(self, peer)
-	}
-	if err == nil {
-		err = checkAcceptor(self, peer)
 	}
 	if err == nil && node != "" && peer.node != node {
 		err = fmt.Errorf("%w: got %q, want %q", ErrOtherNode, peer.node, node)
@@ -112,20 +111,6 @@ func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline tim
 		e.traffic.snapshots.Add(1)
 	}
 	return e.newConn(raw, c, self, peer, s), nil
-}
-
-// checkAcceptor applies the version and cluster checks to an acceptor that has accepted the connection, so that neither
-// end relies on the other's checks.
-func checkAcceptor(self, peer statement) error {
-	switch {
-	case peer.maxVersion < self.minVersion || peer.minVersion > self.maxVersion:
-		peer.verdict = verdictOtherVersion
-	case peer.cluster != "" && self.cluster != "" && peer.cluster != self.cluster:
-		peer.verdict = verdictOtherCluster
-	case (peer.cluster == "" || self.cluster == "") && self.service.Kind != Control:
-		peer.verdict = verdictNotMember
-	}
-	return verdictError(self, peer)
 }
 
 func (e *Endpoint) newConn(raw net.Conn, c channel, self, peer statement, s Service) *Conn {

@@ -120,27 +120,15 @@ func (e *Endpoint) Addr() net.Addr { return e.listeners[0].Addr() }
 func (e *Endpoint) Serve(s Service) net.Listener {
 	l := newListener(e, s)
 	e.mu.Lock()
-	closed, before := e.mu.closed, e.mu.services[s]
-	if !closed {
-		e.mu.services[s] = l
+	replaced := l
+	if !e.mu.closed {
+		replaced, e.mu.services[s] = e.mu.services[s], l
 	}
 	e.mu.Unlock()
-	if before != nil {
-		_ = before.Close()
-	}
-	if closed {
-		_ = l.Close()
+	if replaced != nil {
+		_ = replaced.Close()
 	}
 	return l
-}
-
-// removeListener unregisters l, unless it has already been replaced.
-func (e *Endpoint) removeListener(l *listener) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.mu.services[l.service] == l {
-		delete(e.mu.services, l.service)
-	}
 }
 
 // listenerFor returns the service's listener, or nil.
@@ -248,7 +236,7 @@ func (e *Endpoint) handleInbound(raw net.Conn) {
 		_ = raw.Close() // the endpoint is closed
 		return
 	}
-	c, service, err := e.acceptHandshake(raw)
+	c, err := e.acceptHandshake(raw)
 	e.mu.Lock()
 	e.mu.pending.remove(raw)
 	e.mu.Unlock()
@@ -261,9 +249,9 @@ func (e *Endpoint) handleInbound(raw net.Conn) {
 		return
 	}
 	e.rememberCaller(c.node, raw.RemoteAddr())
-	if l := e.listenerFor(service); l == nil || !l.deliver(c) {
+	if !e.deliver(c) {
 		if e.logLimiter.May("no room " + c.node) { // rate-limited, since a node that reconnects opens many connections at once
-			e.opts.Logger.Warn("dropping a peer's connection: the service's accept queue is full or closed", "node", c.node, "service", service)
+			e.opts.Logger.Warn("dropping a peer's connection: the service's accept queue is full or closed", "node", c.node, "service", c.service)
 		}
 		_ = c.Close()
 	}
@@ -296,33 +284,32 @@ func refusalReason(err error) string {
 	return ""
 }
 
-// acceptHandshake runs the acceptor's side of the TLS and peer handshakes, and returns the connection and the requested
-// service.
-func (e *Endpoint) acceptHandshake(raw net.Conn) (*Conn, Service, error) {
+// acceptHandshake runs the acceptor's side of the TLS and peer handshakes.
+func (e *Endpoint) acceptHandshake(raw net.Conn) (*Conn, error) {
 	if err := raw.SetDeadline(e.opts.Clock().Add(e.opts.HandshakeTimeout)); err != nil {
-		return nil, Service{}, err
+		return nil, err
 	}
 	c, err := e.acceptChannel(nonblock.Wrap(raw))
 	if err != nil {
-		return nil, Service{}, err
+		return nil, err
 	}
 	t := transcript{secret: e.opts.Secret, previousSecret: e.opts.PreviousSecret, binding: c.binding}
 	self, err := e.localStatement()
 	if err != nil {
-		return nil, Service{}, err
+		return nil, err
 	}
 	peer, v, err := t.accept(c.stream, self, func(peer statement) verdict { return e.checkDialer(self, peer) })
 	if err != nil {
-		return nil, Service{}, err
+		return nil, err
 	}
 	if v != verdictAccepted {
 		self.service, peer.verdict = peer.service, v
-		return nil, Service{}, verdictError(self, peer)
+		return nil, verdictError(self, peer)
 	}
 	if err := raw.SetDeadline(time.Time{}); err != nil {
-		return nil, Service{}, err
+		return nil, err
 	}
-	return e.newConn(raw, c, self, peer, peer.service), peer.service, nil
+	return e.newConn(raw, c, self, peer, peer.service), nil
 }
 
 // localStatement returns this node's versions and current IDs.
@@ -342,13 +329,9 @@ func (e *Endpoint) checkDialer(self, peer statement) verdict {
 	if peer.cluster != "" && peer.cluster != self.cluster && e.opts.Foreign != nil {
 		e.opts.Foreign(peer.service, peer.presence)
 	}
-	switch {
-	case peer.maxVersion < self.minVersion || peer.minVersion > self.maxVersion:
-		return verdictOtherVersion
-	case peer.cluster != "" && self.cluster != "" && peer.cluster != self.cluster:
-		return verdictOtherCluster
-	case (peer.cluster == "" || self.cluster == "") && peer.service.Kind != Control:
-		return verdictNotMember
+	switch v := checkCompatibility(self, peer, peer.service); {
+	case v != verdictAccepted:
+		return v
 	case e.listenerFor(peer.service) == nil:
 		return verdictUnknownService
 	case peer.service.Kind != Control && !e.admits(peer.presence):

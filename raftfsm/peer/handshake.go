@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // The protocol versions of the previous release, and of this one. Each release raises both.
@@ -46,85 +48,64 @@ type statement struct {
 
 var errMalformed = errors.New("malformed handshake")
 
-func (s *statement) encodeDialer() []byte {
-	b := s.encodeVersions()
-	b = append(b, s.service.Kind)
-	b = binary.BigEndian.AppendUint32(b, s.service.Group)
-	b = s.appendIdentity(b)
-	if s.presence == "" {
-		return b
-	}
-	b = binary.BigEndian.AppendUint16(b, uint16(len(s.presence)))
-	return append(b, s.presence...)
-}
-
-func (s *statement) encodeAcceptor() []byte {
-	return s.appendIdentity(append(s.encodeVersions(), byte(s.verdict)))
-}
-
-func (s *statement) encodeVersions() []byte {
+// encode returns the statement of the given role.
+func (s *statement) encode(role byte) []byte {
 	b := binary.BigEndian.AppendUint16(make([]byte, 0, 128), s.minVersion)
-	return binary.BigEndian.AppendUint16(b, s.maxVersion)
-}
-
-func (s *statement) appendIdentity(b []byte) []byte {
+	b = binary.BigEndian.AppendUint16(b, s.maxVersion)
+	if role == dialerRole {
+		b = binary.BigEndian.AppendUint32(append(b, s.service.Kind), s.service.Group)
+	} else {
+		b = append(b, byte(s.verdict))
+	}
 	for _, id := range []string{s.cluster, s.node} {
 		b = append(append(b, byte(len(id))), id...)
 	}
-	return binary.BigEndian.AppendUint64(append(b, byte(s.compression.mode)), s.compression.zone)
-}
-
-func decodeDialer(b []byte) (s statement, err error) {
-	if len(b) < 9 {
-		return s, errMalformed
+	b = binary.BigEndian.AppendUint64(append(b, byte(s.compression.mode)), s.compression.zone)
+	if role == dialerRole && s.presence != "" {
+		b = append(binary.BigEndian.AppendUint16(b, uint16(len(s.presence))), s.presence...)
 	}
-	s.decodeVersions(b)
-	s.service = Service{Kind: b[4], Group: binary.BigEndian.Uint32(b[5:])}
-	rest, err := s.decodeIdentity(b[9:])
-	s.presence = decodePresence(rest)
-	return s, err
+	return b
 }
 
-// decodePresence returns the presence at the start of b, or "" if there is none.
-func decodePresence(b []byte) string {
-	if len(b) < 2 {
-		return ""
-	}
-	size := int(binary.BigEndian.Uint16(b))
-	if size > min(len(b)-2, maxPresenceSize) {
-		return ""
-	}
-	return string(b[2 : 2+size])
-}
-
-func decodeAcceptor(b []byte) (s statement, err error) {
-	if len(b) < 5 {
-		return s, errMalformed
-	}
-	s.decodeVersions(b)
-	s.verdict = verdict(b[4])
-	_, err = s.decodeIdentity(b[5:])
-	return s, err
-}
-
-func (s *statement) decodeVersions(b []byte) {
-	s.minVersion, s.maxVersion = binary.BigEndian.Uint16(b), binary.BigEndian.Uint16(b[2:])
-}
-
-// decodeIdentity decodes the IDs and the offer, and returns the bytes that follow.
-func (s *statement) decodeIdentity(b []byte) (rest []byte, err error) {
-	for _, id := range []*string{&s.cluster, &s.node} {
-		if len(b) == 0 || len(b) < 1+int(b[0]) {
-			return nil, errMalformed
+// decodeStatement is the inverse of encode. It ignores a malformed presence.
+func decodeStatement(b []byte, role byte) (s statement, err error) {
+	d := varint.Decoder{Rest: b}
+	number := func(size uint64) (n uint64) {
+		for _, digit := range d.Take(size) {
+			n = n<<8 | uint64(digit)
 		}
-		end := 1 + int(b[0])
-		*id, b = string(b[1:end]), b[end:]
+		return n
 	}
-	if len(b) < compressionOfferSize {
-		return nil, errMalformed
+	s.minVersion, s.maxVersion = uint16(number(2)), uint16(number(2))
+	if role == dialerRole {
+		s.service = Service{Kind: byte(number(1)), Group: uint32(number(4))}
+	} else {
+		s.verdict = verdict(number(1))
 	}
-	s.compression = compressionOffer{mode: Compression(b[0]), zone: binary.BigEndian.Uint64(b[1:])}
-	return b[compressionOfferSize:], nil
+	s.cluster = string(d.Take(number(1)))
+	s.node = string(d.Take(number(1)))
+	s.compression = compressionOffer{mode: Compression(number(1)), zone: number(8)}
+	if d.Failed {
+		return s, errMalformed
+	}
+	if size := number(2); role == dialerRole && size <= maxPresenceSize {
+		s.presence = string(d.Take(size))
+	}
+	return s, nil
+}
+
+// checkCompatibility applies the version and cluster checks to a connection for the given service. Both ends call it, so that
+// neither relies on the other's checks.
+func checkCompatibility(self, peer statement, s Service) verdict {
+	switch {
+	case peer.maxVersion < self.minVersion || peer.minVersion > self.maxVersion:
+		return verdictOtherVersion
+	case peer.cluster != "" && self.cluster != "" && peer.cluster != self.cluster:
+		return verdictOtherCluster
+	case (peer.cluster == "" || self.cluster == "") && s.Kind != Control:
+		return verdictNotMember
+	}
+	return verdictAccepted
 }
 
 // transcript holds the key and the inputs that both MACs of one handshake share.
@@ -193,17 +174,17 @@ func (t *transcript) accept(rw io.ReadWriter, self statement, decide func(statem
 	if !hmac.Equal(mac, t.mac(dialerRole, received)) {
 		return theirs, v, ErrSecret
 	}
-	if theirs, err = decodeDialer(received); err != nil {
+	if theirs, err = decodeStatement(received, dialerRole); err != nil {
 		return theirs, v, err
 	}
 	self.verdict = decide(theirs)
-	own := self.encodeAcceptor()
+	own := self.encode(acceptorRole)
 	return theirs, self.verdict, writeStatement(rw, own, t.mac(acceptorRole, received, own))
 }
 
 // dial runs the dialer's side of the handshake and returns the acceptor's authenticated statement.
 func (t *transcript) dial(rw io.ReadWriter, self statement) (theirs statement, err error) {
-	own := self.encodeDialer()
+	own := self.encode(dialerRole)
 	if err = writeStatement(rw, own, t.mac(dialerRole, own)); err != nil {
 		return theirs, err
 	}
@@ -217,5 +198,5 @@ func (t *transcript) dial(rw io.ReadWriter, self statement) (theirs statement, e
 	if !hmac.Equal(mac, t.mac(acceptorRole, own, received)) {
 		return theirs, ErrSecret
 	}
-	return decodeAcceptor(received)
+	return decodeStatement(received, acceptorRole)
 }

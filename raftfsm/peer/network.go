@@ -20,12 +20,15 @@ type System struct {
 	net.Dialer
 }
 
-// network returns Options.Network or, if that is nil, a System with the configured TCP keep-alive.
+// keepAlive drops an idle connection about 10 s after its peer has vanished.
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 5 * time.Second / 3, Count: 3}
+
+// network returns Options.Network or, if that is nil, a System with TCP keep-alive.
 func (o *Options) network() Network {
 	if o.Network != nil {
 		return o.Network
 	}
-	return &System{net.ListenConfig{KeepAliveConfig: o.keepAlive()}, net.Dialer{KeepAliveConfig: o.keepAlive()}}
+	return &System{net.ListenConfig{KeepAliveConfig: keepAlive}, net.Dialer{KeepAliveConfig: keepAlive}}
 }
 
 // resolver returns the resolver of Options.Network, which may have none, or else that of the operating system.

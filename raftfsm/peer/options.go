@@ -1,13 +1,13 @@
 package peer
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"time"
 )
 
@@ -54,9 +54,6 @@ type Options struct {
 	HandshakeTimeout time.Duration
 	// MaxHandshakes limits concurrent inbound handshakes. Beyond it, a connection is closed (strangers.go).
 	MaxHandshakes int
-	// KeepAlive is the idle time before TCP keep-alive probes start. The connection is dropped after three unanswered
-	// probes, sent a third of KeepAlive, but at least a second, apart.
-	KeepAlive time.Duration
 
 	// Network is used to listen and dial. The default is the operating system's network.
 	Network Network
@@ -73,15 +70,8 @@ func (o *Options) EnsureDefaults() {
 	if len(o.Bind) == 0 {
 		o.Bind = []string{"*"}
 	}
-	if o.HandshakeTimeout == 0 {
-		o.HandshakeTimeout = 3 * time.Second
-	}
-	if o.MaxHandshakes == 0 {
-		o.MaxHandshakes = 256
-	}
-	if o.KeepAlive == 0 {
-		o.KeepAlive = 5 * time.Second
-	}
+	o.HandshakeTimeout = cmp.Or(o.HandshakeTimeout, 3*time.Second)
+	o.MaxHandshakes = cmp.Or(o.MaxHandshakes, 256)
 	if o.Clock == nil {
 		o.Clock = time.Now
 	}
@@ -104,13 +94,9 @@ func (o *Options) Validate() error {
 	need(o.NodeID != nil, "no NodeID")
 	need(o.ClusterID != nil, "no ClusterID")
 	need(o.Port >= 0 && o.Port <= 65535, "Port is not between 0 and 65535")
-	need(o.HandshakeTimeout > 0 && o.KeepAlive > 0, "a timeout is negative")
+	need(o.HandshakeTimeout > 0, "a timeout is negative")
 	need(o.MaxHandshakes > 0, "MaxHandshakes is negative")
 	need(o.Secret != "" || o.TLS != nil, "neither a secret nor TLS: connections would not be authenticated")
 	need(o.Secret != "" || !o.TLSOptional, "TLSOptional without a secret: connections would not be authenticated")
 	return errors.Join(faults...)
-}
-
-func (o *Options) keepAlive() net.KeepAliveConfig {
-	return net.KeepAliveConfig{Enable: true, Idle: o.KeepAlive, Interval: max(o.KeepAlive/3, time.Second), Count: 3}
 }

@@ -1,10 +1,9 @@
 package peer
 
 import (
+	"context"
 	"fmt"
 	"net"
-
-	"github.com/larder-db/larder/internal/lock"
 )
 
 // Service identifies the purpose of a connection: a kind and, for Raft and Snapshot, a Raft group.
@@ -57,15 +56,11 @@ const (
 
 // listener is a net.Listener for the authenticated connections of one service.
 type listener struct {
-	endpoint *Endpoint
-	service  Service
-	queue    chan *Conn
-
-	mu struct {
-		lock.Leaf
-		closed bool
-	}
-	closed chan struct{}
+	endpoint   *Endpoint
+	service    Service
+	queue      chan *Conn
+	lifetime   context.Context
+	markClosed context.CancelFunc
 }
 
 var _ net.Listener = (*listener)(nil)
@@ -75,35 +70,30 @@ func newListener(e *Endpoint, s Service) *listener {
 	if s.Kind == Forward || s.Kind == Search {
 		size = forwardBacklog
 	}
-	return &listener{endpoint: e, service: s, queue: make(chan *Conn, size), closed: make(chan struct{})}
+	l := &listener{endpoint: e, service: s, queue: make(chan *Conn, size)}
+	l.lifetime, l.markClosed = context.WithCancel(e.lifetime)
+	return l
 }
 
 // Accept waits for the next connection, which is a *Conn.
 func (l *listener) Accept() (net.Conn, error) {
 	select {
-	case <-l.closed:
-		return nil, net.ErrClosed
-	default:
-	}
-	select {
 	case c := <-l.queue:
 		return c, nil
-	case <-l.closed:
+	case <-l.lifetime.Done():
 		return nil, net.ErrClosed
 	}
 }
 
 // Close unregisters the service and closes the queued connections. Connections that were already accepted stay open.
 func (l *listener) Close() error {
-	l.endpoint.removeListener(l)
-	l.mu.Lock()
-	before := l.mu.closed
-	l.mu.closed = true
-	l.mu.Unlock()
-	if before {
-		return nil
+	e := l.endpoint
+	e.mu.Lock()
+	if e.mu.services[l.service] == l {
+		delete(e.mu.services, l.service)
 	}
-	close(l.closed)
+	e.mu.Unlock()
+	l.markClosed()
 	for { // deliver no longer adds to the queue
 		select {
 		case c := <-l.queue:
@@ -117,17 +107,14 @@ func (l *listener) Close() error {
 // Addr returns the endpoint's address.
 func (l *listener) Addr() net.Addr { return l.endpoint.Addr() }
 
-// deliver queues a connection for Accept. It returns false if the queue is full or the listener is closed.
-func (l *listener) deliver(c *Conn) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.mu.closed {
+// deliver queues a connection for Accept. It returns false if the queue is full or the service has no listener.
+func (e *Endpoint) deliver(c *Conn) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	l := e.mu.services[c.service]
+	if l == nil || len(l.queue) == cap(l.queue) {
 		return false
 	}
-	select {
-	case l.queue <- c:
-		return true
-	default:
-		return false
-	}
+	l.queue <- c
+	return true
 }

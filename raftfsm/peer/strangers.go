@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"maps"
 	"net"
 	"slices"
 	"time"
@@ -29,8 +30,13 @@ const slowHandshake = 500 * time.Millisecond
 func (s *pendingHandshakes) add(c net.Conn, now time.Time) (evicted net.Conn) {
 	host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
 	if len(s.list) >= s.limit {
-		i := s.evictionCandidate(host)
-		if i < 0 || s.countFrom(s.list[i].host) <= s.countFrom(host)+1 && now.Sub(s.list[i].acceptedAt) < slowHandshake {
+		counts := map[string]int{host: 1}
+		for _, x := range s.list {
+			counts[x.host]++
+		}
+		most := slices.Max(slices.Collect(maps.Values(counts)))
+		i := slices.IndexFunc(s.list, func(x pendingHandshake) bool { return counts[x.host] == most }) // the oldest of the busiest hosts
+		if i < 0 || most == counts[host] && now.Sub(s.list[i].acceptedAt) < slowHandshake {
 			return c
 		}
 		evicted = s.list[i].conn
@@ -38,30 +44,6 @@ func (s *pendingHandshakes) add(c net.Conn, now time.Time) (evicted net.Conn) {
 	}
 	s.list = append(s.list, pendingHandshake{c, host, now})
 	return evicted
-}
-
-// countFrom returns the number of pending connections from a host.
-func (s *pendingHandshakes) countFrom(host string) (n int) {
-	for _, x := range s.list {
-		if x.host == host {
-			n++
-		}
-	}
-	return n
-}
-
-// evictionCandidate returns the index of the oldest connection from the hosts with the most connections, counting one
-// extra for newHost. It returns -1 if there is none.
-func (s *pendingHandshakes) evictionCandidate(newHost string) (at int) {
-	counts := map[string]int{newHost: 1}
-	for _, x := range s.list {
-		counts[x.host]++
-	}
-	most := 0
-	for _, n := range counts {
-		most = max(most, n)
-	}
-	return slices.IndexFunc(s.list, func(x pendingHandshake) bool { return counts[x.host] == most })
 }
 
 // remove unregisters a connection.

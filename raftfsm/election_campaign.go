@@ -96,7 +96,7 @@ func (t *instanceTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddre
 func (t *instanceTransport) awaitPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest, a *raft.RequestPreVoteResponse) error {
 	g, r := t.group, t.instance.raft
 	g.campaign.begin(q)
-	roundEnd := time.NewTimer(2 * g.opts.Timeouts.Election)
+	roundEnd := time.NewTimer(2 * g.opts.Timeouts.Heartbeat)
 	defer roundEnd.Stop()
 	backoff := g.opts.Timeouts.Heartbeat / firstRetryDivisor
 	*a = raft.RequestPreVoteResponse{Term: q.Term}

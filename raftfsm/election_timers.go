@@ -37,7 +37,7 @@ func (g *Group) updateTimers(i *instance) {
 	defer i.timers.Unlock()
 	old := i.raft.ReloadableConfig()
 	c := old
-	c.HeartbeatTimeout, c.ElectionTimeout = g.opts.Timeouts.Heartbeat, g.opts.Timeouts.Election
+	c.HeartbeatTimeout, c.ElectionTimeout = g.opts.Timeouts.Heartbeat, g.opts.Timeouts.Heartbeat
 	if i.timers.stopped {
 		c.HeartbeatTimeout, c.ElectionTimeout = never, never
 	} else if g.awaitsCampaign() {

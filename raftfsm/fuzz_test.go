@@ -14,7 +14,7 @@ func FuzzStable(f *testing.F) {
 	f.Add([]byte{}, false)
 	f.Fuzz(func(t *testing.T, contents []byte, sound bool) {
 		m := NewMemoryStable()
-		g := newGroupStable(m, 7)
+		g := &groupStable{records: m, group: 7}
 		for _, name := range [][]byte{keyVote, keyCurrentTerm} {
 			if sound {
 				must(t, g.write(name, contents))

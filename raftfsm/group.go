@@ -69,11 +69,8 @@ type Group struct {
 	closeOnce    sync.Once
 	closeErr     error
 
-	checkpoint struct {
-		lock.Leaf
-		running *sharedCheckpoint
-	}
-	serving struct {
+	checkpoint atomic.Pointer[sharedCheckpoint] // in progress, or nil
+	serving    struct {
 		lock.Leaf
 		changed broadcast // whenever CanRead may have changed
 	}

@@ -20,13 +20,11 @@ import (
 
 // Timeouts configures a group's timing. It cannot be changed while the group runs.
 type Timeouts struct {
-	// Heartbeat is how long a follower waits for its leader before it starts an election.
+	// Heartbeat is how long a follower waits for its leader before it starts an election, and how long a candidate waits for votes.
 	Heartbeat time.Duration
 	// Beat is how long heartbeats are skipped after a message that the follower acknowledged. If negative, none are
 	// skipped, and Raft's own timers send them.
 	Beat time.Duration
-	// Election is how long a candidate waits for votes before it starts another election.
-	Election time.Duration
 	// Lease is how long a leader continues without contact to a quorum.
 	Lease time.Duration
 	// Commit is the idle time after which the leader sends followers the commit index. Raft waits one to two times this
@@ -236,7 +234,6 @@ const defaultDiskHeartbeats = 2
 func (o *Options) EnsureDefaults() {
 	orDefault(&o.Timeouts.Heartbeat, defaultHeartbeat)
 	orDefault(&o.Timeouts.Beat, o.Timeouts.Heartbeat*3/20)
-	orDefault(&o.Timeouts.Election, o.Timeouts.Heartbeat)
 	orDefault(&o.Timeouts.Lease, o.Timeouts.Heartbeat)
 	orDefault(&o.Timeouts.Commit, defaultCommit)
 	orDefault(&o.Timeouts.Stuck, 100*time.Millisecond)
@@ -335,7 +332,7 @@ func (o *Options) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = o.ID
 	c.HeartbeatTimeout = o.Timeouts.Heartbeat
-	c.ElectionTimeout = o.Timeouts.Election
+	c.ElectionTimeout = o.Timeouts.Heartbeat
 	c.LeaderLeaseTimeout = o.Timeouts.Lease
 	c.CommitTimeout = o.Timeouts.Commit
 	c.BatchApplyCh = true

@@ -125,7 +125,7 @@ func (g *Group) transferLeadership(id raft.ServerID, address raft.ServerAddress)
 		return ErrClosed
 	}
 	defer g.tasks.Done()
-	ctx, cancel := context.WithTimeoutCause(g.context, g.opts.Timeouts.Election, errTransferInProgress)
+	ctx, cancel := context.WithTimeoutCause(g.context, g.opts.Timeouts.Heartbeat, errTransferInProgress)
 	defer cancel()
 	select {
 	case g.transferSlot <- struct{}{}:
@@ -175,7 +175,7 @@ func (g *Group) awaitCaughtUp(id raft.ServerID) error {
 // this replica's term as leader ends. The RPC is added to the wait group and may outlive the call.
 func (g *Group) triggerElection(id raft.ServerID, address raft.ServerAddress, pendingRPC *sync.WaitGroup) error {
 	term, _ := g.leadingTerm()
-	ctx, cancel := context.WithTimeout(g.context, g.opts.Timeouts.Election)
+	ctx, cancel := context.WithTimeout(g.context, g.opts.Timeouts.Heartbeat)
 	release := g.opts.HoldCommands(ctx)
 	cancel()
 	defer release()
@@ -235,7 +235,7 @@ func (t *instanceTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, 
 
 // pollUntil polls cond until it returns true or an error. After the given number of election timeouts it returns timeoutErr.
 func (g *Group) pollUntil(timeouts time.Duration, timeoutErr error, cond func() (bool, error)) error {
-	ctx, cancel := context.WithTimeoutCause(g.context, timeouts*g.opts.Timeouts.Election, timeoutErr)
+	ctx, cancel := context.WithTimeoutCause(g.context, timeouts*g.opts.Timeouts.Heartbeat, timeoutErr)
 	defer cancel()
 	ticker := time.NewTicker(transferPollInterval)
 	defer ticker.Stop()

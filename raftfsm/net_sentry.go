@@ -70,7 +70,7 @@ func newSentry(g *Group) *sentry {
 	s := &sentry{Transport: g.opts.Transport, group: g, stop: make(chan struct{})}
 	s.backlog.group = g
 	s.inbox = newInbox(&s.backlog)
-	s.ballots.otherVoters, s.ballots.timeout, s.ballots.stop = g.otherVoters, g.opts.Timeouts.Election, s.stop
+	s.ballots.otherVoters, s.ballots.timeout, s.ballots.stop = g.otherVoters, g.opts.Timeouts.Heartbeat, s.stop
 	s.ballots.onUnanimous = func() {
 		g.opts.Logger.Error("voters of this shard have lost power together and may have lost the most recently acknowledged writes; "+
 			"all voters are present, so the one with the longest log is elected", "shard", g.opts.Group, "log-ends-at", g.storedIndex())
@@ -242,12 +242,10 @@ func (s *sentry) amendResponse(rpc raft.RPC) raft.RPC {
 // instance calls it when it starts.
 func (s *sentry) SetHeartbeatHandler(handle func(raft.RPC)) {
 	s.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		m, ok := rpc.Command.(*raft.AppendEntriesRequest)
-		if ok {
-			s.observeLeader(m)
-			s.backlog.noteLeaderMessage(0)
-		}
-		if !ok || !s.fence.runInTerm(m.Term, func() { s.handleHeartbeat(rpc, handle) }) {
+		m := rpc.Command.(*raft.AppendEntriesRequest) // the transport passes only heartbeats
+		s.observeLeader(m)
+		s.backlog.noteLeaderMessage(0)
+		if !s.fence.runInTerm(m.Term, func() { s.handleHeartbeat(rpc, handle) }) {
 			if err := s.inbox.add(rpc); err != nil {
 				refuse(rpc, err)
 			}

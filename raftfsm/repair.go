@@ -311,7 +311,7 @@ func (g *Group) AwaitHandover(ctx context.Context) bool {
 	if g.opts.Repair == nil || g.IsSoleVoter() && !d.isHalted() || d.fatal.Load() != nil {
 		return false
 	}
-	timeout := time.NewTimer(2 * g.opts.Timeouts.Election)
+	timeout := time.NewTimer(2 * g.opts.Timeouts.Heartbeat)
 	defer timeout.Stop()
 	for {
 		changed := g.servingChanged()

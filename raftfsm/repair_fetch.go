@@ -220,35 +220,19 @@ func (r *repairAttempt) readPart(s *repairSource, a *snapshot.Assembly, base *re
 }
 
 // installRepair restarts Raft. While Raft is stopped, it calls install, which brings the store to the checkpoint m, and then
-// installed.
+// installed. It calls neither if the replica could not continue from m.
 func (g *Group) installRepair(ctx context.Context, m store.Meta, install func(context.Context) error, installed func()) error {
 	return g.restartForInstall(ctx, func(ctx context.Context, old *instance) (*applyPacer, error) {
-		if err := g.installCheckpoint(ctx, old, m, install); err != nil {
+		if minIndex, err := g.minRepairIndex(); err != nil || m.Index < minIndex || !g.hasLogEntry(m.Index, m.Term) {
+			return nil, errors.Join(errors.New("the log was truncated during the transfer"), err)
+		}
+		if len(m.Configuration) == 0 {
+			return nil, errors.New("the source has sent no configuration")
+		}
+		if err := g.installStore(ctx, old, install); err != nil {
 			return nil, err
 		}
 		installed()
 		return g.newApplyPacer(), nil
 	})
-}
-
-// installCheckpoint calls install, unless the replica could not continue from the checkpoint h. Raft must be stopped.
-func (g *Group) installCheckpoint(ctx context.Context, old *instance, h store.Meta, install func(context.Context) error) error {
-	if minIndex, err := g.minRepairIndex(); err != nil || h.Index < minIndex || !g.hasLogEntry(h.Index, h.Term) {
-		return errors.Join(errors.New("the log was truncated during the transfer"), err)
-	}
-	if len(h.Configuration) == 0 {
-		return errors.New("the source has sent no configuration")
-	}
-	if old.fsm.applyFailed && !g.damage.isHalted() {
-		return errors.New("this replica has stopped applying entries")
-	}
-	before := g.durableIndex()
-	if err := install(ctx); err != nil {
-		if g.durableIndex() != before {
-			g.opts.Fatal(fmt.Errorf("shard %d: a repaired store cannot be used: %w", g.opts.Group, err))
-		}
-		return err
-	}
-	old.fsm.applyFailed = false
-	return nil
 }

@@ -30,7 +30,7 @@ func (r *Remains) Voters() (n int) {
 }
 
 // Group returns the given group's part of the store. Call it once each time the group is opened.
-func (m *MemoryStable) Group(id uint32) raft.StableStore { return newGroupStable(m, id) }
+func (m *MemoryStable) Group(id uint32) raft.StableStore { return &groupStable{records: m, group: id} }
 
 // retain sets the limits of the retained log.
 func (o *Options) retain(keep, pin int64) {
@@ -52,14 +52,10 @@ func NewMemoryStable() *MemoryStable {
 	return m
 }
 
-func (m *MemoryStable) get(key []byte) ([]byte, error) {
+func (m *MemoryStable) get(key []byte) []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	v, ok := m.mu.records[string(key)]
-	if !ok {
-		return nil, errNotFound
-	}
-	return slices.Clone(v), nil
+	return slices.Clone(m.mu.records[string(key)])
 }
 
 func (m *MemoryStable) put(key, value []byte) error {

@@ -183,9 +183,7 @@ func (g *Group) holdCheckpoints(ctx context.Context) (release func(), err error)
 
 // endCheckpoint ends a checkpoint that joinCheckpoint has registered.
 func (g *Group) endCheckpoint(c *sharedCheckpoint) {
-	g.checkpoint.Lock()
-	g.checkpoint.running = nil
-	g.checkpoint.Unlock()
+	g.checkpoint.Store(nil)
 	close(c.done)
 }
 
@@ -195,13 +193,13 @@ func (g *Group) StopCheckpoints() { g.running.Load().stopCheckpoints() }
 // joinCheckpoint returns the checkpoint in progress. If there is none, it registers a new one and returns true, and the
 // caller must take it.
 func (g *Group) joinCheckpoint(hold bool) (c *sharedCheckpoint, ours bool) {
-	g.checkpoint.Lock()
-	defer g.checkpoint.Unlock()
-	if g.checkpoint.running != nil {
-		return g.checkpoint.running, false
+	c = &sharedCheckpoint{done: make(chan struct{}), hold: hold}
+	for !g.checkpoint.CompareAndSwap(nil, c) {
+		if running := g.checkpoint.Load(); running != nil {
+			return running, false
+		}
 	}
-	g.checkpoint.running = &sharedCheckpoint{done: make(chan struct{}), hold: hold}
-	return g.checkpoint.running, true
+	return c, true
 }
 
 // raftBehindPrefix starts the text of Raft's equivalent of ErrBehind, for which Raft exports no error value.

@@ -225,9 +225,6 @@ func (g *Group) restartForInstall(ctx context.Context, install func(ctx context.
 // replaceStore evaluates the offer again, persists its term, and installs the staged snapshot if it is still needed.
 // Raft must be stopped.
 func (g *Group) replaceStore(ctx context.Context, old *instance, o offer, staged StagedCheckpoint) offerReply {
-	if old.fsm.applyFailed && !g.damage.isHalted() {
-		return failedReply(errors.New("this replica has stopped applying entries"))
-	}
 	v := g.evaluateOffer(o)
 	if v.kind == replyStaleTerm || v.kind == replyFailed {
 		return v
@@ -238,14 +235,26 @@ func (g *Group) replaceStore(ctx context.Context, old *instance, o offer, staged
 	if v.kind == replyHave {
 		return v
 	}
-	if err := staged.Install(ctx); err != nil {
-		if g.durableIndex() == o.index {
-			g.opts.Fatal(fmt.Errorf("shard %d: a snapshot is in the store but cannot be used: %w", g.opts.Group, err))
-		}
+	if err := g.installStore(ctx, old, staged.Install); err != nil {
 		return failedReply(err)
 	}
-	old.fsm.applyFailed = false
 	g.markIntact()
 	g.opts.Logger.Info("a snapshot has been installed", "shard", g.opts.Group, "index", o.index, "term", o.termAtIndex)
 	return offerReply{kind: replyHave, term: o.term, index: o.index}
+}
+
+// installStore calls install, which replaces or patches the store. Raft must be stopped. A failure after the store has changed is fatal.
+func (g *Group) installStore(ctx context.Context, old *instance, install func(context.Context) error) error {
+	if old.fsm.applyFailed && !g.damage.isHalted() {
+		return errors.New("this replica has stopped applying entries")
+	}
+	before := g.durableIndex()
+	if err := install(ctx); err != nil {
+		if g.durableIndex() != before {
+			g.opts.Fatal(fmt.Errorf("shard %d: a new checkpoint is in the store but cannot be used: %w", g.opts.Group, err))
+		}
+		return err
+	}
+	old.fsm.applyFailed = false
+	return nil
 }

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -35,7 +36,7 @@ type ballot struct {
 	term      uint64
 	asked     map[raft.ServerID]bool
 	missing   int           // votes not granted yet
-	suspects  int           // voters that have marked their response as suspect
+	suspects  atomic.Int32  // voters that have marked their response as suspect
 	decided   chan struct{} // closed once all votes are granted, one is refused, or a new round begins
 	unanimous bool          // all votes were granted
 	// onUnanimous was called
@@ -101,19 +102,12 @@ func (b *ballots) recordVote(r *ballot, granted, suspect bool) bool {
 	return r.unanimous
 }
 
-// countSuspect records that a response in a round came from a suspect voter.
-func (b *ballots) countSuspect(r *ballot) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	r.suspects++
-}
-
 // suspectsIn returns the number of other voters that were suspect when they voted for this replica in a term.
 func (b *ballots) suspectsIn(term uint64) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if r := b.mu.votes; r != nil && r.term == term {
-		return r.suspects
+		return int(r.suspects.Load())
 	}
 	return 0
 }
@@ -124,7 +118,7 @@ func (s *sentry) collectVote(b *ballot, header *raft.RPCHeader, granted *bool, s
 	suspect := !s.group.electionCondition().MayVoteInMajority()
 	err := send()
 	if isSuspect(*header) {
-		s.ballots.countSuspect(b)
+		b.suspects.Add(1)
 	}
 	suspect = suspect || !s.group.electionCondition().MayVoteInMajority() || isSuspect(*header)
 	*granted = s.ballots.recordVote(b, err == nil && *granted, suspect)

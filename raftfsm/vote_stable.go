@@ -34,14 +34,14 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // recordStore is the key-value storage beneath a stable store. A put is durable when it returns.
 type recordStore interface {
-	get(key []byte) ([]byte, error) // returns a copy, or errNotFound
-	put(key, value []byte) error    // retains value
+	get(key []byte) []byte       // returns a copy, or nil
+	put(key, value []byte) error // retains value
 }
 
 // groupStable is one group's part of a stable store.
 type groupStable struct {
 	records recordStore
-	prefix  [4]byte
+	group   uint32
 
 	mu struct {
 		lock.Mutex[stableLock]
@@ -51,12 +51,6 @@ type groupStable struct {
 }
 
 var _ raft.StableStore = (*groupStable)(nil)
-
-func newGroupStable(r recordStore, group uint32) *groupStable {
-	s := &groupStable{records: r}
-	binary.BigEndian.PutUint32(s.prefix[:], group)
-	return s
-}
 
 // Set writes a value. Setting a vote's candidate writes the whole vote, including the buffered term.
 func (s *groupStable) Set(key, value []byte) error {
@@ -125,7 +119,7 @@ func (s *groupStable) readVote() (term uint64, candidate []byte, err error) {
 
 // recordKey returns name with the group's prefix.
 func (s *groupStable) recordKey(name []byte) []byte {
-	return append(s.prefix[:len(s.prefix):len(s.prefix)], name...)
+	return append(binary.BigEndian.AppendUint32(nil, s.group), name...)
 }
 
 // write durably stores contents under name, with a checksum.
@@ -141,12 +135,9 @@ func (s *groupStable) write(name, contents []byte) error {
 // read returns the contents stored under name after verifying their checksum, or errNotFound.
 func (s *groupStable) read(name []byte) ([]byte, error) {
 	key := s.recordKey(name)
-	value, err := s.records.get(key)
-	if err == errNotFound {
-		return nil, err
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read %s from the stable store: %w", name, err)
+	value := s.records.get(key)
+	if value == nil {
+		return nil, errNotFound
 	}
 	if !isIntactRecord(key, value) {
 		return nil, fmt.Errorf("%w: the checksum of %s does not match", ErrStable, name)

@@ -191,7 +191,7 @@ func (f *StableFile) acquire() (release func()) {
 }
 
 // Group returns the given group's part of the store. Call it once each time the group is opened.
-func (f *StableFile) Group(id uint32) raft.StableStore { return newGroupStable(f, id) }
+func (f *StableFile) Group(id uint32) raft.StableStore { return &groupStable{records: f, group: id} }
 
 // SkipSyncs makes writes durable only against the end of the process, not against a power failure. It is for tests.
 func (f *StableFile) SkipSyncs() {
@@ -208,13 +208,7 @@ func (f *StableFile) Close() error {
 	return nil
 }
 
-func (f *StableFile) get(key []byte) ([]byte, error) {
-	value, ok := (*f.records.Load())[string(key)]
-	if !ok {
-		return nil, errNotFound
-	}
-	return bytes.Clone(value), nil
-}
+func (f *StableFile) get(key []byte) []byte { return bytes.Clone((*f.records.Load())[string(key)]) }
 
 func (f *StableFile) put(key, value []byte) error {
 	defer f.acquire()()

@@ -183,7 +183,7 @@ func TestStableFileReportsDamage(t *testing.T) {
 		flipped[at] ^= 1
 		check("flipped value", at, flipped)
 	}
-	g := newGroupStable(NewMemoryStable(), 1)
+	g := &groupStable{records: NewMemoryStable(), group: 1}
 	must(t, g.records.put(g.recordKey(keyCurrentTerm), []byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}))
 	if _, err := g.GetUint64(keyCurrentTerm); !errors.Is(err, ErrStable) {
 		t.Fatal(err)

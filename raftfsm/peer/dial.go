@@ -44,9 +44,6 @@ func (e *Endpoint) connect(ctx context.Context, addr, node string, s Service) (*
 
 func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service, secret string) (*Conn, error) {
 	deadline := e.opts.Clock().Add(e.opts.HandshakeTimeout)
-	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
-		deadline = d
-	}
 	raw, err := e.dialUntil(ctx, deadline, addr)
 	if err != nil {
 		return nil, err

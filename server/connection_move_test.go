@@ -95,6 +95,11 @@ func TestConnectionWithStateOnItsLoopDoesNotMove(t *testing.T) {
 		"subscriber":  func(c *servertest.Client, _ string) { c.Do("SUBSCRIBE", "channel") },
 		"tracking":    func(c *servertest.Client, _ string) { c.Do("CLIENT", "TRACKING", "ON") },
 		"cache lease": func(c *servertest.Client, _ string) { c.Do("CACHE.FETCH", "uncached") },
+		"ticket": func(c *servertest.Client, _ string) {
+			other.Must("DB.CONFIG 0 REDELIVER yes", "+OK\r\n")
+			other.Must("RPUSH jobs j", ":1\r\n")
+			c.Must("LPOP jobs", servertest.Bulk("j"))
+		},
 		"redirect": func(_ *servertest.Client, id string) {
 			other.Must("CLIENT TRACKING ON REDIRECT "+strings.Trim(id, ":\r\n"), "+OK\r\n")
 		},

@@ -11,9 +11,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session"
 )
 
 // startThree starts a cluster of three servers, in which each shard has three voters.
@@ -211,3 +213,51 @@ func TestLeaderReadsSeeAcknowledgedWrites(t *testing.T) {
 
 // readBackWrites is the number of rounds of each client of readBack, and the final value of its key.
 func readBackWrites() int { return long.Shrink(100, 15) }
+
+// TestBlockedLoopsDelayNoCommitOrHeartbeat blocks the event loops of all nodes, as large replies or many handshakes could.
+func TestBlockedLoopsDelayNoCommitOrHeartbeat(t *testing.T) {
+	t.Parallel()
+	list := startThree(t, "cluster-enabled no", "io-threads 1")
+	var leader *node.Shard
+	var followers []*node.Shard
+	servertest.Eventually(t, "a node leads the shard", func() bool {
+		leader, followers = nil, nil
+		for _, ts := range list {
+			if sh := ts.host.Node.Local()[0]; sh.Group.CanRead() {
+				leader = sh
+			} else {
+				followers = append(followers, sh)
+			}
+		}
+		return leader != nil
+	})
+
+	var blocked, released sync.WaitGroup
+	defer released.Wait()
+	release := make(chan struct{})
+	defer close(release)
+	for _, ts := range list {
+		blocked.Add(1)
+		released.Go(func() {
+			session.Ask(ts.host, func(*session.Loop) bool {
+				blocked.Done()
+				<-release
+				return true
+			})
+		})
+	}
+	blocked.Wait()
+
+	if err := leader.ProposeAndWait(t.Context(), new(engine.Batch)); err != nil {
+		t.Fatal(err)
+	}
+	for _, sh := range followers {
+		servertest.Eventually(t, "a follower has applied the entry", func() bool {
+			return sh.Engine.AppliedIndex() >= leader.Engine.AppliedIndex()
+		})
+		for range 3 {
+			last := sh.Group.LastContact()
+			servertest.Eventually(t, "a follower has got another heartbeat", func() bool { return sh.Group.LastContact().After(last) })
+		}
+	}
+}

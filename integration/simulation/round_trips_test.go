@@ -17,16 +17,18 @@ const (
 // startZones starts three distant nodes, and returns the leader and the followers.
 func startZones(t *testing.T, directives ...string) (leader *Node, followers [2]*Node) {
 	r, leader, _ := startReaders(t, directives...)
+	r.separateZones()
+	return leader, [2]*Node{r.Members[(leader.index+1)%3], r.Members[(leader.index+2)%3]}
+}
+
+// separateZones makes each message between two nodes take zoneDelay.
+func (r *region) separateZones() {
 	r.Net.mu.Lock()
 	r.Net.baseDelay = time.Microsecond
 	r.Net.mu.Unlock()
-	for i, n := range r.Members {
-		t.Cleanup(r.setLinks(LinkState{Delay: zoneDelay}, r.links(n.index, r.others(n), true, false)...))
-		if i > 0 {
-			followers[i-1] = r.Members[(leader.index+i)%3]
-		}
+	for _, n := range r.Members {
+		r.t.Cleanup(r.setLinks(LinkState{Delay: zoneDelay}, r.links(n.index, r.others(n), true, false)...))
 	}
-	return leader, followers
 }
 
 // roundTrips returns the number of round trips that the fastest of a few runs takes. Background work can delay a single one.
@@ -85,6 +87,54 @@ func TestStepsTakeOneRoundTrip(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestLayoutsAddNoRoundTripOrCopy has zones 10 ms apart. A client of the leader needs one round trip for a write, and at most one
+// for a read. A follower's client needs at most one more. Each other replica is sent an entry once, with a short header.
+func TestLayoutsAddNoRoundTripOrCopy(t *testing.T) {
+	const writes, valueSize, maxOverhead = 100, 2000, 300
+	disableRaftDelays(t)
+	for name, c := range map[string]struct {
+		nodes, voters int
+		directives    string
+	}{
+		"three voters": {3, 3, ""},
+		"five voters":  {5, 5, ""},
+		"leases":       {3, 3, "--follower-leases yes"},
+		"read replica": {4, 3, "--read-replicas 1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				r := newRegion(t, c.nodes, 1, strings.Fields(c.directives)...)
+				r.voters = c.voters
+				r.start()
+				time.Sleep(5 * time.Second) // until any read replica exists
+				r.separateZones()
+				leader := r.leader()
+				for _, n := range r.Members {
+					client, limit := n.session(t), 2.1
+					if n == leader {
+						limit = 1.1
+					}
+					for _, command := range []string{"SET k v", "GET k"} {
+						if got := roundTrips(func() { client(command) }); got > limit {
+							t.Errorf("%s on %s takes %.2f round trips, want at most %.1f", command, n.name(), got, limit)
+						}
+					}
+				}
+
+				sent := func() int { return sumInfo([]*Node{leader}, "total_net_repl_output_bytes") }
+				client, before := leader.session(t), sent()
+				for range writes {
+					client("SET k " + strings.Repeat("v", valueSize))
+				}
+				time.Sleep(3 * zoneRoundTrip)
+				if got := (sent() - before) / writes / (c.nodes - 1); got < valueSize || got > valueSize+maxOverhead {
+					t.Errorf("a write of %d bytes takes %d for each replica, want at most %d more", valueSize, got, maxOverhead)
+				}
+			})
+		})
+	}
 }
 
 func TestBlockedClientIsServedInOneRoundTrip(t *testing.T) {

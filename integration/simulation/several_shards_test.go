@@ -3,6 +3,9 @@ package simulation
 import (
 	"fmt"
 	"net/http"
+	"strconv"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -104,4 +107,39 @@ func TestSharedConnectionsOnSeveralShards(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The shards share the links between the nodes. Each node's links are reset, and then stall for less than an election timeout.
+func TestAllShardsRecoverFromBrokenLinks(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := startSpread(t)
+		var writers sync.WaitGroup
+		done := make(chan struct{})
+		for _, n := range r.Members {
+			for _, tag := range []string{"{3}", "{0}"} { // of the first and the second shard
+				c, key, count := r.newPipelineClient(n, ""), tag+strconv.Itoa(n.index), 0
+				increment := func() {
+					count++
+					wantText(t, "INCR "+key, strings.TrimSpace(c.do("INCR " + key)[0]), strconv.Itoa(count))
+				}
+				writers.Go(func() {
+					every(time.Millisecond, done, increment)
+					increment()
+				})
+			}
+		}
+		for _, n := range r.Members {
+			time.Sleep(200 * time.Millisecond)
+			r.resetLinks(n)
+			time.Sleep(200 * time.Millisecond)
+			restore := r.setLinks(LinkState{Cut: true}, r.links(n.index, r.others(n), true, true)...)
+			time.Sleep(150 * time.Millisecond)
+			restore()
+		}
+		close(done)
+		writers.Wait()
+		if sumInfo(r.Members, "larder_recovered_calls")+sumInfo(r.Members, "larder_resent_calls") == 0 {
+			t.Error("no call was in flight during a fault")
+		}
+	})
 }

@@ -71,7 +71,7 @@ func runSeed(t *testing.T, r *Run, filter string) {
 	})
 }
 
-// TestFixedSeeds simulates four seeds with many features each.
+// TestFixedSeeds simulates a few seeds with many features each.
 func TestFixedSeeds(t *testing.T) {
 	requireSimulatedLocks(t)
 	for seed, features := range []string{
@@ -80,6 +80,8 @@ func TestFixedSeeds(t *testing.T) {
 		"move-database spread-database database-ledger forwarding redelivery tracking feeds db-limit restore kill",
 		"long-commands histories replica-reads tracking forwarding field-ttls kill",
 		"long-commands histories follower-leases lease-reads kill",
+		"histories forwarding sync-outage",
+		"histories forwarding election-power",
 	} {
 		runSeed(t, &Run{Seed: uint64(seed), MinDuration: 6 * time.Second, CopyObservation: 2 * time.Second}, "only "+features)
 	}

@@ -50,6 +50,9 @@ func (b *pendingCheckpoint) Persist(to raft.SnapshotSink) error {
 	if err := g.opts.Sync(); err != nil {
 		return fmt.Errorf("sync the log through index %d: %w", at.index, err)
 	}
+	if ctx.Err() != nil { // the sink may have a configuration that the log has rejected (group_restart.go)
+		return errInstanceStopping
+	}
 	defer context.AfterFunc(ctx, b.checkpoint.Interrupt)()
 	err := b.checkpoint.Commit(at.index, at.term, raft.EncodeConfiguration(at.configuration), at.configurationIndex)
 	if err != nil && ctx.Err() != nil {

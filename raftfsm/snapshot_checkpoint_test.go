@@ -221,6 +221,21 @@ func TestCheckpointBelowAppliedIndexIsRejected(t *testing.T) {
 	}
 }
 
+func TestCheckpointIsNotCommittedOnceItsInstanceStops(t *testing.T) {
+	e := openFakeEngine(&fakeDisk{})
+	i := newIdleInstance(t, Options{Engine: e})
+	begun, err := i.fsm.Snapshot()
+	must(t, err)
+	i.cancel()
+	if err := begun.Persist(&checkpointSink{index: 9, term: 1}); !errors.Is(err, errInstanceStopping) || e.disk.ok {
+		t.Errorf("got the error %v and a checkpoint: %t, want errInstanceStopping and none", err, e.disk.ok)
+	}
+	begun.Release()
+	if _, err := i.fsm.Snapshot(); !errors.Is(err, errInstanceStopping) {
+		t.Errorf("the next checkpoint began with the error %v, want errInstanceStopping", err)
+	}
+}
+
 func TestDeleteRangeKeepsTheEntryAtTheCheckpoint(t *testing.T) {
 	for _, c := range []struct {
 		durable, from, to uint64 // durable 0: none

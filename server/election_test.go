@@ -64,7 +64,9 @@ func startElected(t *testing.T) *elected {
 			releases[i] = stallApply(t, sh)
 		}
 	}
-	x.list[x.at].dial().Must("SET a 2", "+OK\r\n")
+	c := x.list[x.at].dial()
+	c.Must("SET a 2", "+OK\r\n")
+	c.Must("SET unapplied 1", "+OK\r\n")
 	x.handOver()
 	x.release = releases[x.at]
 	for i, release := range releases {
@@ -153,14 +155,14 @@ func TestFanOutSkipsShardAfterLostLeadership(t *testing.T) {
 }
 
 // TestScanKeepsShardAfterLostLeadership checks that an iteration covers a shard whose leadership the node loses while the
-// first call waits for it.
+// first call waits for it. That includes a key which the node had not applied when the call arrived.
 func TestScanKeepsShardAfterLostLeadership(t *testing.T) {
 	long.Test(t, "needs leaders to stay with a short heartbeat")
 	x := startElected(t)
 	c := x.list[x.at].dial()
-	c.Send(servertest.Line("SCAN 0 MATCH a COUNT 1000"))
+	c.Send(servertest.Line("SCAN 0 MATCH unapplied COUNT 1000"))
 	x.list[x.at].waitsFor("work", 1)
 	x.handOver()
 	x.release()
-	c.Want("*2\r\n$1\r\n0\r\n*1\r\n$1\r\na\r\n")
+	c.Want("*2\r\n$1\r\n0\r\n*1\r\n$9\r\nunapplied\r\n")
 }

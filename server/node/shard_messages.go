@@ -35,13 +35,22 @@ func (n *Node) DeliverMissedMessages(ctx context.Context, source string) {
 // catchUpWith waits until the replica has applied all committed entries, or ctx ends. It returns false as soon as the replica closes,
 // or a quorum has confirmed that another node than source leads. Until then, a replica that was cut off may know only a former leader.
 func (sh *Shard) catchUpWith(ctx context.Context, source string) bool {
+	if !sh.CatchUp(ctx) {
+		return sh.Ctx.Err() == nil
+	}
+	_, leader := sh.Group.Leader()
+	return leader == "" || string(leader) == source
+}
+
+// CatchUp waits until the replica has applied all entries that are committed now, and reports whether it has done so before ctx ended
+// or the replica closed. It also works on a replica that leaves reads to the leader, as that of a stopping node does.
+func (sh *Shard) CatchUp(ctx context.Context) bool {
 	for failures := 1; sh.Ctx.Err() == nil; failures++ {
 		if sh.reachReadIndex(ctx) {
-			_, leader := sh.Group.Leader()
-			return leader == "" || string(leader) == source
+			return true
 		}
 		if backoff.Sleep(ctx, backoff.After(failures, minCatchUpDelay, maxCatchUpDelay)) != nil {
-			return true
+			break
 		}
 	}
 	return false

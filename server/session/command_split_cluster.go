@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -148,18 +149,15 @@ func (x *localSplit) runRound(round []*gather.Part) error {
 	return nil
 }
 
-// runPart runs a command on a replica that the caller keeps open. The caller releases the reply. A scan needs no leader for the
-// slots of its scope, because a replica with its data has every key that has existed since the iteration began.
+// runPart runs a command on a replica that the caller keeps open. The caller releases the reply. A scan needs no leadership for the
+// slots of its scope. Its first call makes the replica current, which then has every key that has existed since the iteration began.
 func (x *localSplit) runPart(sh localReplica, args [][]byte) resp.Reply {
 	if x.Writes {
 		return encoded(x.host.writeOnWorker(sh.Shard, &x.caller, x.Calls[0].Descriptor, args, &x.wrote))
 	}
 	resets := sh.Engine.Keys().Anew()
 	past := x.followed != nil || !sh.covered || !sh.WaitProven()
-	if past && sh.covered && x.followed == nil && !x.resumed || !sh.covered && !hasItsData(sh.Shard) {
-		return encoded(noLeaderReply)
-	}
-	if x.followed != nil && !x.resumed && !x.host.awaitCurrent(sh.Shard) {
+	if past && !x.mayReadPast(sh) {
 		return encoded(noLeaderReply)
 	}
 	w, desc := x.host.newWriter(x.resp3), command.Lookup(args[0]).Resolve(args)
@@ -173,6 +171,21 @@ func (x *localSplit) runPart(sh localReplica, args [][]byte) resp.Reply {
 	}
 	x.host.endReply(w)
 	return w.Output().Clone()
+}
+
+// mayReadPast reports whether a replica that does not lead may answer. It may wait for the replica to catch up.
+func (x *localSplit) mayReadPast(sh localReplica) bool {
+	switch {
+	case x.resumed && (sh.covered || hasItsData(sh.Shard)):
+		return true
+	case x.followed != nil && sh.covered:
+		return x.host.awaitCurrent(sh.Shard)
+	case sh.covered: // the leadership is lost, so the command starts over
+		return false
+	}
+	ctx, cancel := context.WithTimeout(sh.Ctx, x.host.retryTimeout)
+	defer cancel()
+	return sh.CatchUp(ctx)
 }
 
 // hasItsData reports whether a replica is neither being filled nor being repaired. A voter needs no leader for that.

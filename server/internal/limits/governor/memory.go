@@ -137,27 +137,29 @@ func Shares(budget int64, used []int64) []int64 {
 }
 
 // GiveShelter changes the result of Shares for data that must stay in memory, so that the sheltered shards need not evict keys. The
-// others give way, down to their floor.
+// others give way, down to a floor that is lower than that of Shares, and so do sheltered shards with room to spare.
 func GiveShelter(shares, used []int64, sheltered []bool) Shelter {
 	var budget, lacking, spare int64
 	for _, s := range shares {
 		budget += s
 	}
-	floor := budget / int64(len(shares)) / ShareFloorDivisor
-	lacks := func(i int) int64 { return max(used[i]+2*evictionMargin(used[i])-shares[i], 0) }
+	equalShare := budget / int64(len(shares))
+	floor := min(max(equalShare/shelterFloorDivisor, minReducedBudget), equalShare/ShareFloorDivisor)
+	surplus := make([]int64, len(shares)) // negative if the shard lacks room
 	for i, s := range shares {
+		surplus[i] = max(s-floor, 0)
 		if sheltered[i] {
-			lacking += lacks(i)
-		} else {
-			spare += max(s-floor, 0)
+			surplus[i] = min(surplus[i], s-used[i]-2*evictionMargin(used[i]))
 		}
+		lacking += max(-surplus[i], 0)
+		spare += max(surplus[i], 0)
 	}
 	moved := float64(min(lacking, spare))
-	for i, s := range shares {
-		if sheltered[i] {
-			shares[i] += int64(moved * float64(lacks(i)) / float64(max(lacking, 1)))
-		} else {
-			shares[i] -= int64(moved * float64(max(s-floor, 0)) / float64(max(spare, 1)))
+	for i, s := range surplus {
+		if s < 0 {
+			shares[i] += int64(moved * float64(-s) / float64(lacking))
+		} else if s > 0 {
+			shares[i] -= int64(moved * float64(s) / float64(spare))
 		}
 	}
 	if lacking > spare {

@@ -2,6 +2,7 @@ package governor
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 )
 
@@ -125,18 +126,27 @@ func TestConnectionCharge(t *testing.T) {
 
 func TestGiveShelter(t *testing.T) {
 	for name, c := range map[string]struct {
-		used, want []int64 // in MB; the first shard is sheltered, and the budget is 64 MB
+		used, want []int64 // in MB; all shards but the second are sheltered, and the budget is 1024 MB
 		shelter    Shelter
 	}{
-		"free memory":    {[]int64{16, 32}, []int64{24, 40}, FullShelter},
-		"a larger cache": {[]int64{32, 96}, []int64{34, 30}, FullShelter},
-		"too many jobs":  {[]int64{96, 32}, []int64{56, 8}, PartialShelter},
+		"free memory":    {[]int64{256, 512}, []int64{384, 640}, FullShelter},
+		"a larger cache": {[]int64{512, 1536}, []int64{528, 496}, FullShelter},
+		"mostly jobs":    {[]int64{960, 64}, []int64{976, 48}, FullShelter},
+		"too many jobs":  {[]int64{1536, 512}, []int64{1008, 16}, PartialShelter},
+		"empty shards":   {[]int64{960, 64, 0, 0}, []int64{976, 16, 16, 16}, FullShelter},
 	} {
-		used := []int64{c.used[0] * mb, c.used[1] * mb}
-		shares := Shares(64*mb, used)
-		shelter := GiveShelter(shares, used, []bool{true, false})
-		if shares[0] != c.want[0]*mb || shares[1] != c.want[1]*mb || shelter != c.shelter {
-			t.Errorf("%s: shares %v and shelter %d, want %v MB and %d", name, shares, shelter, c.want, c.shelter)
+		var used []int64
+		var sheltered []bool
+		for i, u := range c.used {
+			used, sheltered = append(used, u*mb), append(sheltered, i != 1)
+		}
+		shares := Shares(1024*mb, used)
+		shelter := GiveShelter(shares, used, sheltered)
+		for i, s := range shares {
+			shares[i] = (s + mb/2) / mb
+		}
+		if !slices.Equal(shares, c.want) || shelter != c.shelter {
+			t.Errorf("%s: shares of %v MB and shelter %d, want %v and %d", name, shares, shelter, c.want, c.shelter)
 		}
 	}
 }

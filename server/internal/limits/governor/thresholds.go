@@ -195,8 +195,9 @@ const (
 	tableShareDivisor = 8
 	dataMarginDivisor = 4
 
-	emptyRedisBytes   = 1 << 20 // the memory that redis-server uses without any data
-	ShareFloorDivisor = 4       // a shard gets at least this fraction of an equal share
+	emptyRedisBytes     = 1 << 20 // the memory that redis-server uses without any data
+	ShareFloorDivisor   = 4       // a shard gets at least this fraction of an equal share
+	shelterFloorDivisor = 32      // the same, while it makes room for the jobs of another shard
 	// minReducedBudget is the size below which the memory for cold keys does not reduce a front's budget. The overhead of a
 	// smaller front would keep it at its hard limit.
 	minReducedBudget = 6 << 20

@@ -62,6 +62,9 @@ func (x *extractJob) run(ctx context.Context, r *restoreJob, d *metadata.Cluster
 			if _, err := r.clearSourcePosition(e); err != nil {
 				return err
 			}
+			if err := redeliverPops(e, held); err != nil {
+				return err
+			}
 			if err := r.postponeExpiries(ctx, e, shard.ID); err != nil {
 				return err
 			}
@@ -69,6 +72,30 @@ func (x *extractJob) run(ctx context.Context, r *restoreJob, d *metadata.Cluster
 		})
 		if err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// popsPerEntry limits the notes that one entry of redeliverPops returns.
+const popsPerEntry = 256
+
+// redeliverPops returns the elements of unconfirmed pops to their keys, newest first, as a restored cluster would. An RDB file has
+// no place for them. Pops that must not be repeated stay in effect.
+func redeliverPops(e *engine.Engine, databases metadata.DatabaseSet) error {
+	notes := slices.DeleteFunc(e.Keys().ListUnconfirmed(), func(u keyspace.Unconfirmed) bool {
+		return !databases.Has(u.DB) || u.Receipt.Ticket().AtMostOnce
+	})
+	slices.Reverse(notes)
+	index, term, _, _, _ := e.Durable()
+	for part := range slices.Chunk(notes, popsPerEntry) {
+		b := &engine.Batch{}
+		for _, u := range part {
+			args := command.RedeliverArgs(u.Key, []keyspace.Receipt{u.Receipt})
+			b.AddWrite(command.Lookup(args[0]), u.DB, args)
+		}
+		if err := e.Apply(index, term, b.Seal(engine.Header{Clock: e.Clock()}), nil); err != nil {
+			return fmt.Errorf("return unconfirmed jobs: %w", err)
 		}
 	}
 	return nil

@@ -307,6 +307,36 @@ func TestImportByScanRejectsOtherWriters(t *testing.T) {
 	to.want(t, "*2\r\n"+bulk("import-mode")+bulk("no"), "CONFIG", "GET", "import-mode")
 }
 
+// All keys of a target that was empty belong to the import, also when that is repeated.
+func TestRepeatedScanDeletesWhatTheSourceHasDeleted(t *testing.T) {
+	t.Parallel()
+	for _, end := range []string{"killed", "failed"} {
+		old, larder := nodes.StartRedis(t), startLarder(t)
+		from, to := connect(t, old), connect(t, larder)
+		from.want(t, "+OK\r\n", "MSET", "kept", "1", "deleted", "1")
+		scripts := refusalScripts("ERR unknown command '%s'", "PSYNC", "DUMP")
+		scripts["TYPE"] = "if ARGV[1] == 'series' then return redis.status_reply('TSDB-TYPE') end return redis.call('TYPE', ARGV[1])"
+		service := startManagedServiceProxy(t, old, scripts)
+		p := startLiveImport(t, service, larder)
+		p.AwaitOutput(t, "following")
+		if end == "killed" {
+			p.Kill()
+		} else {
+			from.want(t, "+OK\r\n", "SET", "series", "1")
+			if err := p.Wait(t); err == nil || !strings.Contains(p.Output(), "TSDB-TYPE") {
+				t.Fatalf("the import exited with %v, want an unsupported type: %s", err, p.Output())
+			}
+		}
+		from.do(t, "DEL", "deleted", "series")
+		again := startLiveImport(t, service, larder, "--existing", "replace")
+		again.AwaitOutput(t, "following")
+		if code := again.Interrupt(t); code != 0 {
+			t.Fatalf("%s: the import exited with code %d, want 0: %s", end, code, again.Output())
+		}
+		to.want(t, "*1\r\n"+bulk("kept"), "KEYS", "*")
+	}
+}
+
 // A scan whose target is emptied has lost its claim, and must not succeed.
 func TestImportByScanFailsWhenTargetIsFlushed(t *testing.T) {
 	t.Parallel()

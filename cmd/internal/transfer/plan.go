@@ -150,7 +150,7 @@ func (f *follower) prepareCopy() error {
 	if startsOver { // its keys are to be deleted
 		occupied = occupied.Minus(f.claims.databases().OrAll())
 	}
-	f.stage = psync.Stage{Source: f.stageSource(), Alone: occupied.IsZero() && !f.scans, Databases: f.Databases.String()}
+	f.stage = psync.Stage{Source: f.stageSource(), Alone: occupied.IsZero(), Databases: f.Databases.String()}
 	switch {
 	case f.Existing != Refuse:
 	case before != nil && !startsOver:

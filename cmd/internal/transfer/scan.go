@@ -49,7 +49,7 @@ type Scanned struct {
 	Imported
 	Reread  int64       // keys copied again because they changed
 	Mended  int64       // keys that the final pass found to differ
-	Others  int64       // keys that exist only on the target and were kept (Existing is Replace)
+	Others  int64       // keys that exist only on the target and were kept, because it had keys before
 	Secret  ServerError // the error with which the source denied access to its functions, if any
 	Aborted bool        // the final pass did not complete
 }
@@ -58,7 +58,8 @@ type Scanned struct {
 func (r *Scanned) Whole() bool { return r.Imported.Whole() && r.Secret == "" && !r.Aborted }
 
 // Run copies keys until finish is cancelled, and then makes the final pass. Cancelling abort as well stops that pass,
-// and leaves the target claimed. An error that wraps ErrRefused occurred before any key was changed.
+// and leaves the target claimed, as does a failure if the target was empty. An error that wraps ErrRefused occurred before any key
+// was changed.
 func (o Scan) Run(finish, abort context.Context) (done *Scanned, err error) {
 	begun := time.Now()
 	all, err := o.newScanners()
@@ -93,7 +94,9 @@ func (o Scan) Run(finish, abort context.Context) (done *Scanned, err error) {
 	if err != nil {
 		return nil, wrapRefused(err)
 	}
-	defer func() { err = errors.Join(err, release(callerAbort.Err() != nil)) }()
+	defer func() { // only the claim tells the next run that all keys are the import's
+		err = errors.Join(err, release(callerAbort.Err() != nil || err != nil && claimant.stage.Alone))
+	}()
 	all[0].compareIndexes(o.Warn)
 	feeds, _ := listFeeds(o.Source, all[0].from.address) // they are read again at the end
 	feeds = o.Databases.feeds(feeds)
@@ -107,7 +110,10 @@ func (o Scan) Run(finish, abort context.Context) (done *Scanned, err error) {
 		if finish.Err() != nil {
 			err = errInterrupted
 		}
-		return nil, fmt.Errorf("%w; the copy is incomplete: import again with --existing replace", err)
+		if !claimant.stage.Alone {
+			err = fmt.Errorf("%w; the copy is incomplete: import again with --existing replace", err)
+		}
+		return nil, err
 	}
 	err = runScanners(abort, all, (*scanner).finish)
 	done = &Scanned{Aborted: abort.Err() != nil}

@@ -16,7 +16,7 @@ import (
 // scanMark is the suffix of Stage.Source for an import by scan.
 const scanMark = "#scan"
 
-// errScanSuspended is the advice when a scan was aborted.
+// errScanSuspended is the advice when a scan has kept its claim.
 var errScanSuspended = errors.New("the import is unfinished: run it again with --existing replace" + expiryNote)
 
 func isScan(s *psync.Stage) bool { return strings.HasSuffix(s.Source, scanMark) }
@@ -59,16 +59,22 @@ func (f *follower) claimForScan(ctx context.Context, all []*scanner, onLost func
 		return nil, errors.Join(err, f.release())
 	}
 	for _, s := range all {
-		s.targetDialer, s.claims = &f.importDialer, f.claims
+		s.targetDialer, s.claims, s.isAlone = &f.importDialer, f.claims, f.stage.Alone
 		s.closeTarget()
 	}
 	watching, stopWatching := context.WithCancel(context.Background())
 	var watch sync.WaitGroup
-	watch.Go(func() { f.watchClaim(watching, f.stage.String(), onLost) })
+	isLost := false
+	watch.Go(func() {
+		f.watchClaim(watching, f.stage.String(), func() {
+			isLost = true
+			onLost()
+		})
+	})
 	return func(keepClaim bool) error {
 		stopWatching()
 		watch.Wait()
-		if keepClaim {
+		if keepClaim && !isLost {
 			return errScanSuspended
 		}
 		return f.endScan()

@@ -12,7 +12,7 @@ import (
 )
 
 // removeExtraKeys deletes the keys that exist on the target but no longer on the source; FLUSHALL, for example, sends
-// no notifications. With the Replace policy such keys may predate the import, so they are only counted.
+// no notifications. If the target had keys before the import, such keys may be among those, so they are only counted.
 func (s *scanner) removeExtraKeys(ctx context.Context) error {
 	currentSlots := func() (slots []string, err error) {
 		err = s.retry(ctx, func() (err error) {
@@ -92,7 +92,7 @@ func (s *scanner) removeExtraKeysIn(ctx context.Context, address string, db int)
 				keys = slices.DeleteFunc(keys, func(key []byte) bool { return !s.owns(key) })
 				gone, err = s.from.missingKeys(db, keys)
 			}
-			if err != nil || s.Existing == Replace {
+			if err != nil || !s.isAlone {
 				return err
 			}
 			s.collectRejected()
@@ -106,7 +106,7 @@ func (s *scanner) removeExtraKeysIn(ctx context.Context, address string, db int)
 		if err != nil {
 			return err
 		}
-		if s.reportProgress(nil); s.Existing == Replace {
+		if s.reportProgress(nil); !s.isAlone {
 			s.result.Others += int64(len(gone))
 		} else {
 			s.result.Mended += int64(len(gone))

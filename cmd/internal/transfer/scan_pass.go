@@ -15,6 +15,7 @@ type scanner struct {
 	from            *origin
 	owns            func(key []byte) bool // reports whether the master owns the key's slot
 	isOnlyMaster    bool                  // the source has no other master
+	isAlone         bool                  // all keys of the target's databases belong to the import; see psync.Stage
 	copiesFunctions bool                  // set for one scanner only, since all masters have the same functions
 	target          *Target
 	targetDialer    *Dialer         // in importer mode once the target is claimed

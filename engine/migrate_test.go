@@ -459,19 +459,20 @@ func TestSlotsMove(t *testing.T) {
 }
 
 // TestMigrationCopiesFunctionLibraries checks that a migration gives the target the function libraries that it lacks, without replacing
-// its own libraries or functions.
+// its own libraries or functions. They are those of the handover, because clients do not change the functions of a node without slots.
 func TestMigrationCopiesFunctionLibraries(t *testing.T) {
 	ranges := []keyspace.SlotRange{{From: 0, To: 99}}
 	source, target := newShard(t, "source"), newShard(t, "target")
 	load := func(s *shard, library, function, answer string) {
 		t.Helper()
 		code := "#!lua name=" + library + "\nredis.register_function('" + function + "', function() return '" + answer + "' end)"
-		if got := s.at(1, 0, byteArgs("FUNCTION", "LOAD", code)); got != "$"+library {
+		if got := s.at(1, 0, byteArgs("FUNCTION", "LOAD", "REPLACE", code)); got != "$"+library {
 			t.Fatal(got)
 		}
 	}
 	load(source, "both", "f", "source")
-	load(source, "missing", "g", "source")
+	load(source, "deleted", "d", "source")
+	load(source, "missing", "g", "outdated")
 	load(source, "taken", "h", "source")
 	load(target, "both", "f", "target")
 	load(target, "other", "H", "target")
@@ -483,18 +484,28 @@ func TestMigrationCopiesFunctionLibraries(t *testing.T) {
 	x := source.SlotExport(ranges)
 	defer x.Close()
 	head := keyspace.ImportHead{Migration: 1, Attempt: 1, Seed: source.Keys().Seed()}
-	for more := true; more; {
-		var parts [][]byte
-		var err error
-		if parts, more, err = x.Next(16 << 10); err != nil {
+	send := func(parts [][]byte, err error) {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 		for _, p := range parts {
 			head.Entry++
-			if got := target.at(1, 0, command.ImportArgs(head, p)); got != ":0" {
-				t.Fatal(got)
-			}
+			expectReply(t, target.at(1, 0, command.ImportArgs(head, p)), ":0")
 		}
+	}
+	for more := true; more; {
+		parts, again, err := x.Next(16 << 10)
+		send(parts, err)
+		more = again
+	}
+	send(x.Changes(1000, 16<<10))
+	expectReply(t, source.at(1, 0, byteArgs("FUNCTION", "DELETE", "deleted")), "+OK")
+	load(source, "missing", "g", "source")
+	expectReply(t, source.slots(command.SlotsFreeze, 1, 1, ranges), "+OK")
+	send(x.Changes(1000, 16<<10))
+	if target.Keys().Libraries().Find("deleted") != nil {
+		t.Error("the target has a library that was deleted during the copy")
 	}
 	for function, want := range map[string]string{"f": "$target", "g": "$source", "h": "$target"} {
 		if got := target.at(1, 0, byteArgs("FCALL", function, "0")); got != want {

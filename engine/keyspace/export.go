@@ -37,6 +37,8 @@ type SlotExport struct {
 	tx        Tx
 	timeShift int64  // see ShiftTimes
 	afterRead func() // see SetReadHook
+	// lateSlot is an exported slot whose freeze the libraries wait for, or nil; see packLateLibraries.
+	lateSlot *uint16
 
 	libraries  []*Library            // not sent yet; they precede all other records
 	indexes    []IndexDefinition     // likewise
@@ -117,7 +119,11 @@ func (ks *Keyspace) ExportSlotsIn(databases DatabaseSet, ranges []SlotRange) *Sl
 			x.dead[id] = struct{}{}
 		}
 	}
-	x.libraries = ks.Libraries().All()
+	if databases == AllDatabases() && len(ranges) > 0 {
+		x.lateSlot = new(ranges[0].From)
+	} else {
+		x.libraries = ks.Libraries().All()
+	}
 	if databases.Has(IndexedDB) {
 		x.indexes = ks.catalog().indexes
 	}
@@ -386,6 +392,7 @@ func (x *SlotExport) sizeOf(c changedRecord, nodes bool) int {
 // after maxChangesBytes. It returns no parts if no change remains.
 func (x *SlotExport) Changes(limit, size int) (parts [][]byte, err error) {
 	p := &packer{size: size}
+	x.packLateLibraries(p)
 	x.packFeeds(p)
 	x.packQueues(p)
 	x.packTokenShift(p)

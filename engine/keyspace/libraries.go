@@ -200,6 +200,18 @@ func (tx *Tx) SetLibraries(x *Libraries) {
 	}
 }
 
+// packLateLibraries adds the libraries to an export of all databases, once its slots are frozen. Cluster clients change functions only on
+// the nodes that have slots, so a new shard would keep an earlier version.
+func (x *SlotExport) packLateLibraries(p *packer) {
+	if x.lateSlot == nil || x.ks.SlotsOf(0).State(*x.lateSlot) != Frozen {
+		return
+	}
+	x.lateSlot = nil
+	for _, l := range x.ks.Libraries().All() {
+		p.add(&slotRecord{kind: recordLibrary, library: l})
+	}
+}
+
 // sharedLibrariesLevel is the feature level from which a migration of databases replaces the libraries of a shard without slots, and
 // leaves those of other shards alone. Without cluster mode, every change of functions reaches the latter directly.
 const sharedLibrariesLevel = 9

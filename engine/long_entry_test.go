@@ -178,17 +178,18 @@ func (ignoredEvents) SubkeysChanged(int, []byte, keyspace.Event, [][]byte) {}
 func (ignoredEvents) Happened(int, []byte, keyspace.Event) {}
 
 // TestScriptsThatConflictWithAllReads checks that no read is admitted during a long script that has flushed or swapped a database, or
-// while keyspace notifications could reveal its writes.
+// while keyspace notifications could reveal the writes of its entry. Those of the script itself follow at its end.
 func TestScriptsThatConflictWithAllReads(t *testing.T) {
 	listen := func(e *testEngine) { e.Keys().Listen(keyspace.ClassString, ignoredEvents{}) }
 	for name, test := range map[string]struct {
 		source         string
+		earlier        []string // a command of the same entry
 		before, during func(e *testEngine)
 	}{
 		"FLUSHALL":         {source: "redis.call('FLUSHALL')"},
 		"FLUSHDB":          {source: "redis.call('FLUSHDB')"},
 		"SWAPDB":           {source: "redis.call('SWAPDB', 0, 1)"},
-		"an event":         {source: "redis.call('SET', 'other', 'v')", before: listen},
+		"an event":         {earlier: []string{"SET", "other", "v"}, before: listen},
 		"a new subscriber": {during: listen},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -198,7 +199,11 @@ func TestScriptsThatConflictWithAllReads(t *testing.T) {
 			if test.before != nil {
 				test.before(e)
 			}
-			defer e.applyPaused(&Batch{}, test.source+breakpoint)()
+			b := &Batch{}
+			if test.earlier != nil {
+				addTo(b, 0, byteArgs(test.earlier...))
+			}
+			defer e.applyPaused(b, test.source+breakpoint)()
 			if test.during != nil {
 				test.during(e)
 			}

@@ -1,10 +1,15 @@
 package engine
 
 import (
+	"log/slog"
+	"strings"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/panics"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -83,5 +88,36 @@ func TestTriedWritesMatchLoggedOnes(t *testing.T) {
 		}
 		w.plain.close()
 		w.troubled.close()
+	}
+}
+
+// A script that reaches a limit within the reply of a tried write is not taken for a bug.
+func TestScriptIsStoppedInATriedWrite(t *testing.T) {
+	defer panics.Tolerate()() // otherwise the panic is passed on, and the script recovers it
+	var log strings.Builder
+	o := testOptions(vfs.NewMem())
+	o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	opened, err := Open(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := &testEngine{Engine: opened, t: t, clock: 1_000_000}
+	defer e.close()
+	e.do("PFADD", "sketch", "a")
+	e.do("PFDEBUG", "TODENSE", "sketch")
+	e.do("SET", "long", strings.Repeat("v", 30_000))
+	for _, call := range []string{"'PFDEBUG', 'GETREG', 'sketch'", "'GETEX', 'long'"} {
+		args := limitedScript("local kept = {} for i = 1, 1000 do kept[i] = redis.call(" + call + ") end")
+		r := e.NewReader()
+		r.Begin(e.clock, 1)
+		outcome, err := r.Try(command.Lookup(args[0]), 0, args, &e.out)
+		r.End()
+		if err != nil || outcome == Answered {
+			t.Errorf("%s: got the outcome %v, the reply %.80q and the error %v, want a rerun", call, outcome, e.out.take(), err)
+		}
+		if strings.Contains(log.String(), "panic") {
+			t.Errorf("%s: the log has %.200s", call, log.String())
+		}
+		log.Reset()
 	}
 }

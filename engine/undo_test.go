@@ -117,7 +117,9 @@ func (l *eventLog) Happened(_ int, key []byte, e keyspace.Event) {
 	*l = append(*l, e.Name+" "+string(key))
 }
 
-func (l *eventLog) SubkeysChanged(int, []byte, keyspace.Event, [][]byte) {}
+func (l *eventLog) SubkeysChanged(db int, key []byte, e keyspace.Event, subkeys [][]byte) {
+	*l = append(*l, fmt.Sprintf("%d %s %s %q", db, e.Name, key, subkeys))
+}
 
 // An entry with stopped scripts has the replies, the events and the data of one in which they do nothing, wherever it is applied.
 func TestStoppedScriptsHaveNoEffect(t *testing.T) {
@@ -145,9 +147,8 @@ func TestStoppedScriptsHaveNoEffect(t *testing.T) {
 	if got = undoneError.ReplaceAllString(got, ":0"); got != want {
 		t.Errorf("got the replies\n%s\nwant\n%s", got, want)
 	}
-	// Each script adds one event of its own.
-	if n := len(slices.DeleteFunc(events, func(e string) bool { return e != "incrby n" })); n != 5+2 {
-		t.Errorf("%d increments were announced, want 7", n)
+	if want := slices.Repeat(eventLog{"incrby n"}, 5); !slices.Equal(events, want) {
+		t.Errorf("got the events %q, want %q", events, want)
 	}
 	wantSameData(t, "the leader", leader, model)
 	if err := leader.Reload(leader.history()); err != nil {
@@ -176,6 +177,28 @@ func TestStoppedScriptsHaveNoEffect(t *testing.T) {
 		}
 	}
 	wantSameData(t, "a standby", standby, model)
+}
+
+// A script that is not undone has the events of its commands, however it ends.
+func TestEventsOfScriptsAreKept(t *testing.T) {
+	const writes = "redis.call('SELECT', 3) redis.call('HSET', 'h', 'f', 1, '', 2) redis.call('DEL', 'h') "
+	written := eventLog{"hset h", `3 hset h ["f" ""]`, "del h"}
+	for source, want := range map[string]eventLog{
+		writes:                  written,
+		writes + "error('own')": written,
+		writes + endlessLoop:    nil,
+		"redis.call('GET', 'old') " + endlessLoop: {"expired old"}, // it has not written
+	} {
+		e := openUndoing(t)
+		e.do("SET", "old", "v", "PX", "1")
+		e.clock += 10
+		var events eventLog
+		e.Keys().Listen(keyspace.ClassHash|keyspace.ClassSubkeys|keyspace.ClassGeneric|keyspace.ClassExpired, &events)
+		e.logged(limitedScript(source))
+		if !slices.Equal(events, want) {
+			t.Errorf("%s: got the events %q, want %q", source, events, want)
+		}
+	}
 }
 
 var undoneError = regexp.MustCompile(`-ERR script used up [^;]*; its writes were undone. script: \w+`)

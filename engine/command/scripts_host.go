@@ -82,6 +82,7 @@ func newScriptRunner(tx *keyspace.Tx, o scriptContext, f script.Flags, readOnly 
 	r.state = script.Borrow(r)
 	tx.Effort() // reset the cost: earlier work is not charged to the script
 	tx.TakeWaits()
+	tx.HoldEvents()
 	return r
 }
 
@@ -91,6 +92,11 @@ func (r *scriptRunner) finish(err error) (mustReply bool) {
 	r.awaitVerdict()
 	r.tx.Work(r.state.Steps() / stepsPerCommand)
 	r.state.GiveBack()
+	if r.wrote && r.isUndone(err) {
+		r.tx.DropEvents()
+	} else {
+		r.tx.ReleaseEvents()
+	}
 	if r.aborted {
 		return false // the transaction records the reason
 	}
@@ -222,6 +228,9 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 	r.callRan, r.inCommand = true, true
 	cmd.runNested(r.tx, args, to, r.options&MayDrain != 0)
 	r.inCommand = false
+	if r.tx.TriesWrites() {
+		r.state.Release()
+	}
 	cmd.reportLookups(r.tx, r.out)
 	if r.mode == keyspace.Reading && (r.tx.Cold() || r.tx.Due() || r.tx.WouldChange()) {
 		r.abortToRerun()
@@ -262,9 +271,7 @@ func (r *scriptRunner) beginWrite(size int) {
 		r.state.AddSteps(r.extraSteps)
 	}
 	r.wrote = true
-	if isLogged {
-		r.state.Hold()
-	}
+	r.state.Hold() // a tried write runs within Tx.Guard, which would take an abort for a bug
 }
 
 const (

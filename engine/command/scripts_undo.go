@@ -13,7 +13,7 @@ import (
 )
 
 // A script that reaches a limit which Redis does not have, or that an operator stops, has no effect. The engine undoes its writes
-// (keyspace/undo.go), and its messages are dropped. A script's own error keeps both, as in Redis.
+// (keyspace/undo.go), and its messages and keyspace events are dropped. A script's own error keeps them all, as in Redis.
 
 // errRepeatedInEntry is the reply to a call that repeats one which has been undone in the same log entry.
 const errRepeatedInEntry = "TRYAGAIN An earlier call of this script has just been stopped at a limit. This call had no effect."

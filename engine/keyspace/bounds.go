@@ -171,17 +171,21 @@ const (
 
 // Scratch returns the space for a command's intermediate results, which are valid until EndCommand.
 func (tx *Tx) Scratch() scratch.Space {
-	size := int64(maxScratch)
-	if budget := tx.ks.budget.Load(); budget > 0 {
-		size = min(max(budget/32, minScratch), maxScratch)
-	}
 	if tx.scratch == nil {
 		tx.scratch = &scratch.Owner{Fail: tx.fail}
 		if tx.admitsReaders {
 			tx.scratch.Pauser = (*scratchPauser)(tx)
 		}
 	}
-	return scratch.Space{Dir: tx.ks.spillDir, MaxMemory: int(size), Owner: tx.scratch}
+	return tx.ks.scratchSpace(tx.scratch)
+}
+
+func (ks *Keyspace) scratchSpace(owner *scratch.Owner) scratch.Space {
+	size := int64(maxScratch)
+	if budget := ks.budget.Load(); budget > 0 {
+		size = min(max(budget/32, minScratch), maxScratch)
+	}
+	return scratch.Space{Dir: ks.spillDir, MaxMemory: int(size), Owner: owner}
 }
 
 // ReuseBuffers declares whether, until EndCommand, the handler uses each element of an iteration and each key of a scan only until it

@@ -63,6 +63,7 @@
 //	read_key.go    reads of single keys for search indexes
 //	observe.go     change notifications for WATCH and other observers
 //	hub.go         subscriptions and keyspace events
+//	events_held.go the events of a script that may yet be undone
 //
 // # Notifications
 //

@@ -25,6 +25,10 @@ func (tx *Tx) notifySubkeys(db int, key []byte, e Event, subkeys [][]byte) {
 	if len(subkeys) == 0 || tx.notify.classes&e.Class == 0 {
 		return
 	}
+	if tx.notify.holdsEvents {
+		tx.holdEvent(db, key, e, subkeys)
+		return
+	}
 	for _, m := range tx.notify.subscribers.listeners {
 		if m.classes&e.Class != 0 && m.classes&ClassSubkeys != 0 {
 			tx.ks.front.NoteAllChanged() // see admit.go

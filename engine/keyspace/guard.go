@@ -51,6 +51,7 @@ func (tx *Tx) afterUnwinding(mode Mode, cause any) {
 		}
 	}
 	tx.toSplit = nil
+	tx.DropEvents()
 	tx.EndCommand()
 }
 

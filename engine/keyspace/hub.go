@@ -154,6 +154,8 @@ type notifyState struct {
 	reportMisses  bool           // see TellMisses
 	collectMisses bool           // outside Apply: collect misses in missedKeys instead of emitting them
 	missedKeys    []Key
+	holdsEvents   bool        // see HoldEvents
+	heldEvents    *heldEvents // nil until there is one
 
 	subkeys       [][]byte             // see AddSubkey
 	expiredFields [][]byte             // see recordExpiredField
@@ -223,6 +225,10 @@ func (tx *Tx) emitWithDetail(db int, key []byte, e Event) {
 
 // emit passes e to the listeners of its class.
 func (tx *Tx) emit(db int, key []byte, e Event) {
+	if tx.notify.holdsEvents {
+		tx.holdEvent(db, key, e, nil)
+		return
+	}
 	for _, m := range tx.notify.subscribers.listeners {
 		if m.classes&e.Class != 0 {
 			tx.ks.front.NoteAllChanged() // see admit.go

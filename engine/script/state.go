@@ -224,9 +224,17 @@ func (s *State) AddSteps(n int) {
 	s.reserve += n
 }
 
-// Hold defers any abort until the host returns from Call, so that a write is not left half done. Once an abort is
+// Hold defers any abort until Release or the end of Call, so that a write is not left half done. Once an abort is
 // pending, the rest of the reply is dropped.
 func (s *State) Hold() { s.held = true }
+
+// Release ends a Hold, and carries out an abort that it has deferred.
+func (s *State) Release() {
+	s.held = false
+	if s.deferredErr != nil {
+		panic(abort{s.deferredErr})
+	}
+}
 
 // Stop aborts the script from within Host.Call. The script cannot catch the error, and Run returns it.
 func (s *State) Stop(err error) { s.halt(err) }
@@ -247,10 +255,7 @@ func (s *State) callHost(args [][]byte) *replyBuilder {
 	r := &s.reply
 	r.reset(s.resp3)
 	s.host.Call(args, r)
-	s.held = false
-	if s.deferredErr != nil {
-		panic(abort{s.deferredErr})
-	}
+	s.Release()
 	return r
 }
 

@@ -25,13 +25,13 @@ const (
 )
 
 // joinsLaterWrite reports whether a read, or a write that changes nothing, should go to the log with a later write, because it
-// would otherwise wait for a proof first, or make that write wait for a receipt. The reply to such a write would also take a packet of its
-// own, before the sync. Only commands that can share the write's entry may be in between.
+// would otherwise wait for a proof first, or make that write wait for a receipt. Only commands that can share the write's entry may
+// be in between.
 func (s *session) joinsLaterWrite(r *request, ls *loopShard) bool {
 	switch {
 	case s.multi != nil, !s.hasUpcoming():
 		return false
-	case !(r.guess == changesNothing && s.host.SyncsAlways()) && !r.followsWitnessedRead() && (s.confirmedShard == ls || !s.needsProof(r, ls)):
+	case !r.followsWitnessedRead() && (s.confirmedShard == ls || !s.needsProof(r, ls)):
 		return false
 	case ls.shard.Engine.Keys().Following() != nil: // a standby's batch would have the timestamp of the source's last entry
 		return false

@@ -78,7 +78,7 @@ func (s *session) writer() *resp.Writer {
 
 // sendReply sends a reply once all earlier calls are answered.
 func (s *session) sendReply(reply resp.Reply) {
-	if s.multi != nil && s.resuming { // resumeCommands flushes it, unless EXEC is then in flight
+	if s.isInterim(reply) {
 		s.replies.QueueInterim(reply)
 		s.replies.Enforce(s.outputLimit())
 		return
@@ -90,6 +90,12 @@ func (s *session) sendReply(reply resp.Reply) {
 	s.loop.endRead() // writers need not wait for the system call
 	s.conn.WriteNow(reply.Bytes)
 	s.replies.Enforce(s.outputLimit())
+}
+
+// isInterim reports whether a reply may wait for the commit of a later write of its pipeline. That is true within a transaction, and
+// for a write that has changed nothing, whose client expects a commit anyway. resumeCommands flushes it if no call is in flight.
+func (s *session) isInterim(reply resp.Reply) bool {
+	return s.resuming && (s.multi != nil || s.req.guess == changesNothing && len(reply.Bytes) < replies.MinUncopied)
 }
 
 // queueReply is sendReply, but sends nothing before the end of the loop's iteration.

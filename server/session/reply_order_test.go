@@ -53,3 +53,10 @@ func TestQueuedCommandsAreAnsweredWithoutExec(t *testing.T) {
 	client.Want("+OK\r\n")
 	client.Want("+OK\r\n")
 }
+
+func TestUnchangedWriteIsAnsweredBeforeABlockedPop(t *testing.T) {
+	t.Parallel()
+	client := start(t).dial()
+	client.Send(servertest.Pipeline("SREM set member\nBLPOP missing 0"))
+	client.Want(":0\r\n")
+}

@@ -86,7 +86,7 @@ func (o *Output) Queue(reply resp.Reply) {
 	o.Send(reply)
 }
 
-// QueueInterim is Queue for a reply that is useless without a later one, such as QUEUED. It leaves with the next output, or after
+// QueueInterim is Queue for a reply that may wait for a later one, such as QUEUED. It leaves with the next output, or after
 // Flush. That saves a packet, and a wake-up of the client.
 func (o *Output) QueueInterim(reply resp.Reply) {
 	if o.Unfinished() > 0 || o.ended || reply.Spooled != nil {

@@ -64,7 +64,7 @@ var networkTable = []Directive{
 	{Name: "io-uring", Default: "yes", About: "Batch the system calls of many clients with io_uring, if the system supports and allows it.",
 		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.IOUring })},
 	{Name: "busy-poll", Flags: Mutable, Default: "50",
-		About:   "Microseconds for which an event loop polls for the next request before it sleeps, while requests arrive that quickly. This lowers the latency and costs CPU time; 0 disables it.",
+		About:   "Microseconds for which an event loop polls for the next request before it sleeps, while requests arrive that quickly. This lowers the latency and costs CPU time; 0 disables it. With several voters, it needs lease-reads.",
 		setting: bindField(number[time.Duration]{0, 500, time.Microsecond}, func(v *Values) *time.Duration { return &v.BusyPoll })},
 	{Name: "announce-redis-version", Flags: Mutable, Default: "7.4.0", About: "Redis version that INFO and HELLO report. Clients use it to enable features; commands behave the same with any value.",
 		setting: bindField(anyText{checkVersion}, func(v *Values) *string { return &v.RedisVersion })},

@@ -306,7 +306,8 @@ func (d *deployment) takeNotifications() transcript {
 		c.mustRunLines("EXISTS " + barrier)
 	}
 	d.control.mustRunLines("SET "+barrier+" 1", "DEL "+barrier, "PUBLISH "+barrier+" 1")
-	for _, event := range withMissesLast(d.events.takeMessages("__keyspace@0__:" + barrier + " del")) {
+	events := d.events.takeMessages("__keyspace@0__:" + barrier + " del")
+	for _, event := range withExpiriesLate(withMissesLast(events)) {
 		result.lines = append(result.lines, "event "+event)
 	}
 	for _, message := range d.messages.takeMessages(barrier + " 1") {

@@ -139,6 +139,25 @@ func withMissesLast(events []string) (ordered []string) {
 	return append(ordered, misses...)
 }
 
+// withExpiriesLate moves each event of an expiry behind those of other keys, up to the next event of its own key. A read has an
+// expired key deleted if it runs alone. If it joins the batch of an earlier write, which depends on timing, it leaves that to the next command.
+func withExpiriesLate(events []string) (ordered []string) {
+	var expiries []string
+	for _, event := range events {
+		channel, name, _ := strings.Cut(event, " ")
+		if i := slices.Index(expiries, channel+" expired"); i >= 0 {
+			ordered = append(ordered, expiries[i])
+			expiries = slices.Delete(expiries, i, i+1)
+		}
+		if name == "expired" {
+			expiries = append(expiries, event)
+		} else {
+			ordered = append(ordered, event)
+		}
+	}
+	return append(ordered, expiries...)
+}
+
 // dropExtraInvalidations removes the invalidations of a follower that a single node does not send. A follower repeats invalidations
 // after a delay, and invalidates the keys of forwarded writes and scripts even if they have not changed. If it applies a flush
 // after it has forwarded a later read, that flush replaces the invalidation of the read's key.

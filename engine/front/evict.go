@@ -322,7 +322,7 @@ func (f *Front) freeDroppedSpaces(maxCount int) (more bool) {
 		f.droppedSpaces = slices.Delete(f.droppedSpaces, i, i+1)
 		f.freed += sp.keys()
 		f.spaces[sp.index] = nil
-		f.vacant++
+		f.vacant = append(f.vacant, sp.index)
 		return slices.ContainsFunc(f.droppedSpaces, func(sp *Space) bool { return !f.spaceInUse(sp) })
 	}
 	return false
@@ -397,6 +397,6 @@ func (f *Front) Clear() {
 	for f.Free(1 << 62) {
 	}
 	if len(f.droppedSpaces) == 0 {
-		f.spaces, f.vacant, f.segments, f.unused = nil, 0, nil, nil
+		f.spaces, f.vacant, f.segments, f.unused = nil, nil, nil, nil
 	}
 }

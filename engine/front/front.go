@@ -21,7 +21,6 @@ package front
 import (
 	"encoding/binary"
 	"errors"
-	"slices"
 	"sort"
 	"sync/atomic"
 	"unsafe"
@@ -52,7 +51,7 @@ type Front struct {
 	unused        []int32 // free indexes in segments
 	nodeSegments  int64   // those in use that belong to node namespaces
 	spaces        []*Space
-	vacant        int // number of nil elements in spaces
+	vacant        []uint32 // the indexes of the nil elements of spaces
 	droppedSpaces []*Space
 	freed         int64 // total keys of the dropped namespaces that have been freed
 
@@ -194,9 +193,8 @@ func (f *Front) Place(sp *Space, key []byte) (slot uint16, hash uint64) {
 
 func (f *Front) addSpace(sp *Space, stored []uint32) *Space {
 	i := len(f.spaces)
-	if f.vacant > 0 {
-		i = slices.Index(f.spaces, nil)
-		f.vacant--
+	if last := len(f.vacant) - 1; last >= 0 {
+		i, f.vacant = int(f.vacant[last]), f.vacant[:last]
 	} else {
 		f.spaces = append(f.spaces, nil)
 	}

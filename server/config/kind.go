@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -342,6 +343,7 @@ func (i inert) set(v *Values, in input) error {
 	if err != nil {
 		return err
 	}
+	v.inert = maps.Clone(v.inert)
 	v.inert[i.name] = s
 	return nil
 }

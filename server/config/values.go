@@ -1,7 +1,6 @@
 package config
 
 import (
-	"maps"
 	"strings"
 	"time"
 
@@ -134,7 +133,7 @@ type Values struct {
 
 	machineMemory int64 // bytes; 0 if unknown
 
-	// inert holds the directives without effect, by name, as CONFIG GET shows them.
+	// inert holds the directives without effect, by name, as CONFIG GET shows them. Clones share it, so a change replaces it.
 	inert map[string]string
 	// stated has the directives that the sources set, see Omits. It is immutable.
 	stated map[string]bool
@@ -246,7 +245,6 @@ func (v *Values) ScriptMemory() int64 {
 
 func (v *Values) clone() *Values {
 	c := *v
-	c.inert = maps.Clone(v.inert)
 	return &c
 }
 

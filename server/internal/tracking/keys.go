@@ -96,10 +96,10 @@ func (t *Table) clear() {
 			items += len(list)
 			bytes += list.bytes(key)
 		}
-		t.keys.Add(-int64(len(s.keys)))
-		t.items.Add(-int64(items))
-		t.keyMemory.Add(-bytes)
 		if len(s.keys) > 0 {
+			t.keys.Add(-int64(len(s.keys)))
+			t.items.Add(-int64(items))
+			t.keyMemory.Add(-bytes)
 			s.keys, s.peak = map[string]clientList{}, 0
 		}
 		s.Unlock()

@@ -3,7 +3,6 @@ package membership
 import (
 	"crypto/sha1"
 	"encoding/hex"
-	"fmt"
 	"net"
 	"slices"
 	"strconv"
@@ -153,7 +152,8 @@ func (n *ClusterNode) ClientPort(secure bool) int {
 // Identity returns a shard ID of 40 hexadecimal digits, which is the same on every node and stable for the cluster's
 // lifetime.
 func (m *ClusterMap) Identity(s *ClusterShard) string {
-	sum := sha1.Sum(fmt.Appendf(nil, "%s shard %d", m.ID, s.ID)) // not used for security
+	name := append(append(make([]byte, 0, 64), m.ID...), " shard "...)
+	sum := sha1.Sum(strconv.AppendUint(name, uint64(s.ID), 10)) // not used for security
 	return hex.EncodeToString(sum[:])
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -25,13 +24,14 @@ func (m *Member) Map() *ClusterMap {
 		d := metadata.Cluster{ClusterID: m.ID.Cluster, Nodes: []metadata.Node{m.Self()}}
 		v = metadata.NewView(&d)
 	}
-	now := &cachedMap{view: v, unresponsive: m.unresponsiveNodes(), leaders: map[uint32]leadership{}}
-	for _, sh := range m.node.Shards() {
+	unresponsive, shards := m.unresponsiveNodes(), m.node.Shards()
+	if last := m.lastMap.Load(); last != nil && last.view == v && slices.Equal(last.unresponsive, unresponsive) && m.hasSameLeaders(last, shards) {
+		return last.result
+	}
+	now := &cachedMap{view: v, unresponsive: unresponsive, leaders: map[uint32]leadership{}}
+	for _, sh := range shards {
 		leader, term := m.LeaderOf(v, sh.ID)
 		now.leaders[sh.ID] = leadership{leader, term}
-	}
-	if last := m.lastMap.Load(); last != nil && last.view == v && slices.Equal(last.unresponsive, now.unresponsive) && maps.Equal(last.leaders, now.leaders) {
-		return last.result
 	}
 	now.result = MapOf(v, metadata.NodeID(m.ID.Node), Liveness{
 		Leader: func(id uint32) (metadata.NodeID, uint64) {
@@ -44,6 +44,17 @@ func (m *Member) Map() *ClusterMap {
 	})
 	m.lastMap.Store(now)
 	return now.result
+}
+
+// hasSameLeaders reports whether a map was built from the given local shards, with their current leaders.
+func (m *Member) hasSameLeaders(last *cachedMap, shards []*Shard) bool {
+	for _, sh := range shards {
+		leader, term := m.LeaderOf(last.view, sh.ID)
+		if known, ok := last.leaders[sh.ID]; !ok || known != (leadership{leader, term}) {
+			return false
+		}
+	}
+	return len(shards) == len(last.leaders)
 }
 
 // cachedMap is a ClusterMap with the inputs that it was built from.

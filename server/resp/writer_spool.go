@@ -73,7 +73,8 @@ func (w *Writer) spillIfFull() {
 
 // Raw appends bytes that are already encoded.
 func (w *Writer) Raw(data []byte) {
-	if w.needsSpill(len(data)) {
+	continuesSpool := w.spooled.Len() > w.replyStart && len(data) > maxUnspooled // a detour through Buf would copy the data twice
+	if continuesSpool || w.needsSpill(len(data)) {
 		w.spill(data)
 		return
 	}
@@ -119,6 +120,9 @@ func (w *Writer) spillBulk(b []byte) {
 // BeginBulk implements reply.Spooler.
 func (w *Writer) BeginBulk(n int) {
 	w.Buf = append(strconv.AppendInt(append(w.Buf, '$'), int64(n), 10), '\r', '\n')
+	if w.needsSpill(n) {
+		w.spill(nil)
+	}
 }
 
 // EndBulk implements reply.Spooler.

@@ -54,7 +54,7 @@ func TestSpooledOutputIsUnchanged(t *testing.T) {
 		if err := w.EndReply(); err != nil || !bytes.Equal(w.Output().Prefix(w.Len()), plain.Buf) {
 			t.Errorf("%s: got %d bytes that differ from the %d expected (%v)", name, w.Len(), len(plain.Buf), err)
 		}
-		if cap(w.Buf) > 2*maxBuffered {
+		if cap(w.Buf) > 2*maxBuffered || name == "parts" && cap(w.Buf) > maxUnspooled {
 			t.Errorf("%s: the heap buffer has %d bytes", name, cap(w.Buf))
 		}
 		if w.Reset(); w.Spool.InMemory()+w.Spool.OnDisk() != 0 {

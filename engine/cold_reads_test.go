@@ -147,3 +147,33 @@ func TestScanOfAHashTagVisitsOneSlot(t *testing.T) {
 		}
 	}
 }
+
+func TestScanOfColdKeysReturnsLargerPages(t *testing.T) {
+	e := openTest(t, vfs.NewMem())
+	defer e.close()
+	const total = 1000
+	for i := range total {
+		e.do("SET", fmt.Sprint("key:", i), "1")
+	}
+	countPages := func(count string) (pages int) {
+		keys := 0
+		for cursor := "0"; pages == 0 || cursor != "0"; pages++ {
+			args := byteArgs("SCAN", cursor, "COUNT", count)
+			if _, err := e.Read(Call{Descriptor: command.Lookup(args[0]), Args: args}, ReadOptions{}, &e.out); err != nil {
+				t.Fatal(err)
+			}
+			lines := strings.Fields(e.out.take())
+			cursor, keys = lines[1][1:], keys+len(lines)-3
+		}
+		if keys != total {
+			t.Errorf("COUNT %s: %d keys, want %d", count, keys, total)
+		}
+		return pages
+	}
+	inMemory := countPages("10")
+	e.commit()
+	e.chill()
+	if usual, small := countPages("10"), countPages("5"); inMemory < 50 || usual > 11 || small < 100 {
+		t.Errorf("%d pages in memory, %d of cold keys, and %d with COUNT 5; want about 100, 10 and 200", inMemory, usual, small)
+	}
+}

@@ -161,6 +161,10 @@ func randomKey(tx *keyspace.Tx, _ [][]byte, w reply.Writer) {
 	w.Bulk(key)
 }
 
+// minColdScanCount replaces the default COUNT, and others up to it, if not all keys are in memory. Each page then needs a worker and
+// an iterator of the store, which cost as much as dozens of keys.
+const minColdScanCount = 100
+
 func scan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	cursor, ok := cursorArg(args[1])
 	if !ok {
@@ -177,6 +181,9 @@ func scan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	first, last := 0, keyspace.SlotCount-1
 	if slot, ok := o.pattern.slot(); ok && tx.Level() >= levelTaggedScans {
 		first, last = slot, slot
+	}
+	if o.count >= defaultScanCount && tx.MayScanStore() {
+		o.count = max(o.count, minColdScanCount)
 	}
 	prefix := o.pattern.skippablePrefix(tx)
 	visit := func(key []byte, e keyspace.Entry) {

@@ -112,6 +112,9 @@ func (tx *Tx) ScanPrefix(db int, cursor uint64, count int, prefix []byte, visit 
 	}
 }
 
+// MayScanStore reports whether a scan runs outside the log, and may have to read the store.
+func (tx *Tx) MayScanStore() bool { return tx.mode == Detached && !tx.ks.AllWarm() }
+
 // scanLists is the memory of one range of a scan, which the next range reuses.
 type scanLists struct {
 	front, merged []scannedEntry

@@ -48,36 +48,42 @@ func (ks *Keyspace) Len(db int) int64 {
 }
 
 // Stats returns the keyspace's statistics. They do not include the backlog, and assume that deferred lookups will find their keys.
-func (ks *Keyspace) Stats() Stats {
+func (ks *Keyspace) Stats() (s Stats) {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
-	return ks.statsLocked()
+	ks.readStatsLocked(&s)
+	return s
 }
 
-// TryStats returns Stats and Changes, unless that would have to wait for the lock.
-func (ks *Keyspace) TryStats() (s Stats, changes int64, ok bool) {
+// TryStats sets s to Stats and returns Changes, unless that would have to wait for the lock.
+func (ks *Keyspace) TryStats(s *Stats) (changes int64, ok bool) {
 	if !ks.mu.TryRLock() {
-		return s, 0, false
+		return 0, false
 	}
 	defer ks.mu.RUnlock()
-	return ks.statsLocked(), ks.mu.changes, true
+	ks.readStatsLocked(s)
+	return ks.mu.changes, true
 }
 
-func (ks *Keyspace) statsLocked() Stats {
-	s := Stats{Stats: ks.front.Stats(), Budget: ks.budget.Load(), Evicted: ks.evictedBytes.Load(), Misses: ks.fills.requests.Load(), Cold: !ks.front.AllComplete()}
+func (ks *Keyspace) readStatsLocked(s *Stats) {
+	*s = Stats{}
+	s.Stats, s.Cold = ks.front.Stats(), !ks.front.AllComplete()
+	s.Budget, s.Evicted, s.Misses = ks.budget.Load(), ks.evictedBytes.Load(), ks.fills.requests.Load()
 	for _, sp := range ks.mu.dbs[Databases:] {
 		s.Notes += sp.Len()
 	}
 	for db, sp := range ks.mu.dbs[:Databases] {
-		s.Keys[db], s.Timed[db] = ks.estimatedCountsLocked(sp, ks.visibleLen(db))
-		s.Fields[db] = sp.TimedFields()
-		s.Nodes += sp.Nodes.Len()
 		d := &ks.due.ttlStats[db]
-		s.Due[db] = value.ShiftInstant(d.meanDeadline.Load(), ks.ClockOffset())
 		s.Stale += d.lastExpired.Load()
 		s.Looked += d.lastSeen.Load()
+		s.Nodes += sp.Nodes.Len()
+		if sp.Len() == 0 {
+			continue
+		}
+		s.Keys[db], s.Timed[db] = ks.estimatedCountsLocked(sp, ks.visibleLen(db))
+		s.Fields[db] = sp.TimedFields()
+		s.Due[db] = value.ShiftInstant(d.meanDeadline.Load(), ks.ClockOffset())
 	}
 	s.Freeing += int64(len(ks.mu.toFree))
 	s.Freed += ks.mu.freedCollections
-	return s
 }

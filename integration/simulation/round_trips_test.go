@@ -137,6 +137,22 @@ func TestLayoutsAddNoRoundTripOrCopy(t *testing.T) {
 	}
 }
 
+// A follower leaves XREAD to the leader, which adds a round trip.
+func TestBlockingStreamReadSharesTheRoundTripOfAWrite(t *testing.T) {
+	disableRaftDelays(t)
+	simulate(t, func(t *testing.T) {
+		leader, followers := startZones(t)
+		for i, n := range []*Node{leader, followers[0]} {
+			client, want := n.session(t), float64(i+1)
+			client("XADD events * f v")
+			got := roundTrips(func() { wantText(t, "XREAD", client("SET k v", "XREAD BLOCK 1000 STREAMS events 0", "PING"), "PONG") })
+			if got > want+0.1 {
+				t.Errorf("the pipeline on %s takes %.2f round trips, want %v", n.name(), got, want)
+			}
+		}
+	})
+}
+
 func TestBlockedClientIsServedInOneRoundTrip(t *testing.T) {
 	disableRaftDelays(t)
 	simulate(t, func(t *testing.T) {

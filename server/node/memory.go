@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/internal/limits/memory"
+	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/internal/work"
@@ -96,18 +97,19 @@ type MemoryFigures struct {
 	Saving  keyspace.Saving // checkpoint progress of all shards
 	Startup int64           // size of the Go heap after the data was opened
 	Changes int64           // changes that no checkpoint contains
-	Clients int64           // client sessions and their buffers; filled in by callers that need it
 }
 
 // residentSize is sampled as often as by redis-server.
 var residentSize = background.Recent[int64]{MaxAge: 100 * time.Millisecond, Read: process.ResidentSize}
 
 // Memory returns the current memory usage. It does not wait for long log entries.
-func (n *Node) Memory() MemoryFigures {
-	m := MemoryFigures{Startup: n.StartHeap}
+func (n *Node) Memory() (m MemoryFigures) {
+	m.Startup = n.StartHeap
 	n.refreshBusySummaries()
 	n.Each(func(sh *Shard) {
-		keys, summary := sh.Engine.Keys(), sh.core.Summary.Get()
+		keys := sh.Engine.Keys()
+		var summary local.Summary
+		sh.core.ReadSummary(&summary)
 		addStats(&m.Keys, &summary.Stats)
 		m.Data += keys.Used()
 		m.Changes += summary.UnsavedChanges

@@ -38,7 +38,8 @@ const (
 func (n *Node) ShardFigures() (list []ShardFigures) {
 	n.refreshBusySummaries()
 	n.Each(func(sh *Shard) {
-		summary := sh.core.Summary.Get()
+		var summary local.Summary
+		sh.core.ReadSummary(&summary)
 		f := ShardFigures{ID: sh.ID, Raft: sh.Group.Stats(), Store: sh.Engine.Keys().StoreMetrics(), Keys: summary.KeyCount(), Budget: summary.Stats.Budget}
 		f.Store.DiskBytes += sh.Search.DiskBytes()
 		f.ColdReads, f.ExclusiveTime = sh.Engine.Keys().ColdReads(), sh.Engine.Keys().ExclusiveTime()
@@ -118,7 +119,7 @@ func addStats(a, b *keyspace.Stats) {
 	a.Freed += b.Freed
 	a.Stale += b.Stale
 	a.Looked += b.Looked
-	for db := range a.Keys {
+	for db := range len(a.Keys) {
 		if b.Keys[db]|b.Timed[db]|b.Fields[db] == 0 {
 			continue
 		}
@@ -158,11 +159,15 @@ func (n *Node) refreshBusySummaries() {
 func (n *Node) KeyStats() (s keyspace.Stats) {
 	n.refreshBusySummaries()
 	n.Each(func(sh *Shard) {
-		summary := sh.core.Summary.Get()
+		var summary local.Summary
+		sh.core.ReadSummary(&summary)
 		addStats(&s, &summary.Stats)
 	})
 	return s
 }
 
 // Summary returns statistics for display. It does not wait for a long log entry.
-func (sh *Shard) Summary() local.Summary { return sh.core.Summary.Get() }
+func (sh *Shard) Summary() (s local.Summary) {
+	sh.core.ReadSummary(&s)
+	return s
+}

@@ -360,9 +360,15 @@ func (w *Writer) aggregateHeader(kind byte, n int) {
 }
 
 // Verbatim implements reply.Writer.
-func (w *Writer) Verbatim(format, text string) {
+func (w *Writer) Verbatim(format, text string) { writeVerbatim(w, format, text) }
+
+// VerbatimBytes is Verbatim for a text in a buffer.
+func (w *Writer) VerbatimBytes(format string, text []byte) { writeVerbatim(w, format, text) }
+
+func writeVerbatim[T string | []byte](w *Writer, format string, text T) {
 	if !w.RESP3 {
-		w.Buf = redcon.AppendBulkString(w.Buf, text)
+		w.Buf = append(strconv.AppendInt(append(w.Buf, '$'), int64(len(text)), 10), '\r', '\n')
+		w.Buf = append(append(w.Buf, text...), '\r', '\n')
 		return
 	}
 	if len(format) != 3 { // a script may pass any format, but clients expect three bytes

@@ -5,6 +5,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/server/internal/forwarding/origin"
@@ -129,9 +130,15 @@ func (c Client) Slowly(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
 	c.s.replyFromPool(c.s.host.Workers.General, nil, args, do, new([]logPosition))
 }
 
-// Briefly is Slowly for a read that usually takes microseconds.
-func (c Client) Briefly(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
-	c.s.replyBriefly(c.s.host.Workers.General, args, do)
+// TryRead answers the command with a short read of a local replica, and reports whether that was possible without a wait. It checks
+// no leadership.
+func (c Client) TryRead(sh *node.Shard, call *engine.Call, w *resp.Writer) bool {
+	before := w.Len()
+	if !c.s.loop.shardState(sh).tryRead(call, w) {
+		w.Truncate(before)
+		return false
+	}
+	return true
 }
 
 // Search is Slowly for a query. Queries have workers of their own, so that they cannot delay other commands. A query

@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/raftfsm/reads"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
@@ -17,6 +18,7 @@ import (
 )
 
 // In cluster mode a split command covers only this node, so a worker carries its parts to the local replicas, one at a time.
+// The loop does that itself for a page of a scan that needs no wait.
 //
 // A flush covers the slots that the node serves when the command begins, and fails if one of them leaves before its turn.
 // It also fails on a node that has just ceased to be a master, because the client's list of masters is then outdated.
@@ -29,6 +31,7 @@ type localSplit struct {
 	flushes bool
 	resumed bool          // it continues a scan
 	wrote   []logPosition // for WAIT
+	onLoop  *session      // the client, if the parts run on its loop
 }
 
 // maxLocalAttempts limits how often a command starts over because slots have moved. A migration takes only a few steps.
@@ -37,21 +40,32 @@ const maxLocalAttempts = 8
 // maxScanSteps limits the reads of one SCAN that finds no key.
 const maxScanSteps = 64
 
-// splitLocally starts the worker for a request.
+// splitLocally runs a request on the loop, or starts its worker.
 func (s *session) splitLocally(r *request) step {
 	s.loop.endRead()
 	if s.mustReloadMasters(r.entry.callIn(r.db, r.args)) {
 		return s.reject(r, mastersChanged)
 	}
-	x, e, readOnly := &localSplit{master: master{host: s.host}, caller: r.caller}, r.entry, s.readOnly
-	s.replyFromPool(s.host.Workers.General, nil, r.args, func(args [][]byte, w *resp.Writer) {
-		if why := x.begin(e.callIn(x.db, append([][]byte{x.host.Table.logName(e)}, args[1:]...)), readOnly); why != "" {
-			w.Error(why)
-		} else {
-			x.answer(w)
+	if r.entry.route.Scope == route.Cursor {
+		onLoop, w := &localSplit{master: master{host: s.host}, caller: r.caller, onLoop: s}, s.writer()
+		if onLoop.run(r.entry, r.args, s.readOnly, w) {
+			return s.respond(r, w, s.loop.lap())
 		}
-	}, &x.wrote)
+	}
+	x, e, readOnly := &localSplit{master: master{host: s.host}, caller: r.caller}, r.entry, s.readOnly
+	s.replyFromPool(s.host.Workers.General, nil, r.args, func(args [][]byte, w *resp.Writer) { x.run(e, args, readOnly, w) }, &x.wrote)
 	return inFlight
+}
+
+// run runs a command, and reports whether it has written the reply. Only on a loop may it fail to.
+func (x *localSplit) run(e *Entry, args [][]byte, readOnly bool, w *resp.Writer) bool {
+	args = slices.Clone(args)
+	args[0] = x.host.Table.logName(e)
+	if why := x.begin(e.callIn(x.db, args), readOnly); why != "" {
+		w.Error(why)
+		return true
+	}
+	return x.answer(w)
 }
 
 // begin determines the slots that a command must cover. It returns an error text if the node or any shard refuses it now, or "".
@@ -88,8 +102,8 @@ func (x *localSplit) beginScan(c route.Call) {
 	x.Scan.Issue = func(next uint64) uint64 { return x.host.scanScopes.Issue(next, scope) }
 }
 
-// answer runs the command until no slots move under it, and writes the reply.
-func (x *localSplit) answer(w *resp.Writer) {
+// answer runs the command until no slots move under it, and writes the reply unless it needs a worker.
+func (x *localSplit) answer(w *resp.Writer) bool {
 	defer x.Release()
 	err := x.Run(x.runRound)
 	applied := x.MayHaveApplied()
@@ -99,6 +113,8 @@ func (x *localSplit) answer(w *resp.Writer) {
 		applied = applied || x.MayHaveApplied()
 	}
 	switch {
+	case err == errNeedsWorker:
+		return false
 	case applied && (x.Outdated || err != nil || x.Uncovered != nil):
 		w.Error(gather.Indeterminate)
 	case x.Outdated && x.scope != nil:
@@ -112,9 +128,13 @@ func (x *localSplit) answer(w *resp.Writer) {
 	default:
 		w.Simple(reply.OK)
 	}
+	return true
 }
 
-var errFlushFailed = errors.New("a shard has not been flushed")
+var (
+	errFlushFailed = errors.New("a shard has not been flushed")
+	errNeedsWorker = errors.New("a part cannot run on the loop")
+)
 
 // runRound runs parts, and then checks that the node has neither gained nor lost slots. A flush ends at its first failure. A change
 // of functions reaches each shard once in any case, so that shards with different libraries converge.
@@ -124,6 +144,11 @@ func (x *localSplit) runRound(round []*gather.Part) error {
 		switch {
 		case p.Shard == lostShard:
 			p.Reply = encoded(encodeError(scanInterrupted))
+		case x.onLoop != nil:
+			if !x.tryPart(sh, p) {
+				return errNeedsWorker
+			}
+			after = x.observe(sh.Shard)
 		case p.Shard != fillingShard && sh.Use():
 			if p.Reply = x.runPart(sh, p.Commands[0]); !x.Writes && x.scope == nil {
 				p.Duplicates = x.duplicates(sh)
@@ -148,6 +173,30 @@ func (x *localSplit) runRound(round []*gather.Part) error {
 	}
 	return nil
 }
+
+// tryPart runs a read on the loop, and reports whether that was possible. It is not if the leader needs a proof.
+func (x *localSplit) tryPart(sh localReplica, p *gather.Part) bool {
+	if !sh.covered || x.followed != nil {
+		return false
+	}
+	s, args := x.onLoop, p.Commands[0]
+	ls := s.loop.shardState(sh.Shard)
+	if v := sh.Group.AdmitRead(&s.arrivedAt, &ls.evidence, nil); v == reads.Wait || v == reads.Refused {
+		return false
+	}
+	w := x.host.newWriter(x.resp3)
+	defer w.Reset()
+	w.Buf = make([]byte, 0, usualPageBytes)
+	if !ls.tryRead(new(x.engineCall(x.Calls[0].Descriptor, args)), w) {
+		return false
+	}
+	x.host.endReply(w)
+	p.Reply = w.Output().Clone()
+	return true
+}
+
+// usualPageBytes has room for the ten keys of a scan without COUNT.
+const usualPageBytes = 512
 
 // runPart runs a command on a replica that the caller keeps open. The caller releases the reply. A scan needs no leadership for the
 // slots of its scope. Its first call makes the replica current, which then has every key that has existed since the iteration began.

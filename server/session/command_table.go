@@ -118,10 +118,10 @@ func (t *Table) EncodedCommands(resp3 bool, write func(w *resp.Writer)) []byte {
 	return *kept.Load()
 }
 
-// sum adds up statistics that are indexed by Entry.ID.
-func (t *Table) sum(commands []stats.CommandStat) (s stats.CommandSums) {
-	for id := range commands {
-		c := &commands[id]
+// addSums adds the statistics of a loop's commands to s.
+func (t *Table) addSums(s *stats.CommandSums, counters *stats.Counters) {
+	for _, id := range counters.Called() {
+		c := &counters.Commands[id]
 		s.Calls, s.Spent = s.Calls+c.Calls, s.Spent+c.Spent
 		if t.flags[id]&command.Write != 0 {
 			s.WriteCalls += c.Calls
@@ -130,8 +130,7 @@ func (t *Table) sum(commands []stats.CommandStat) (s stats.CommandSums) {
 			s.ReadCalls += c.Calls
 		}
 	}
-	s.Restores = commands[t.byOriginalName["restore"].ID].Calls
-	return s
+	s.Restores += counters.Commands[t.byOriginalName["restore"].ID].Calls
 }
 
 // NewTable builds a table of the engine's commands, the transaction commands and the server commands in families.

@@ -76,6 +76,7 @@ type Host struct {
 	audit            *accounts.Audit // accounts.Registry.Audit, which each request checks
 	traffic          traffic.Recorder
 	scanScopes       stalemap.ScanScopes
+	lastServedSlots  atomic.Pointer[servedSlots]
 	slotHistory      stalemap.History
 	fieldsetMemory   tables.Meter
 	lastLed          atomic.Int64  // see process.Uptime; 0 if the node has never led a shard

@@ -49,6 +49,8 @@ type Loop struct {
 	discard           *session    // placeholder that receives the replies to internal calls
 	draining          *drainPhase // nil until the server stops
 	loginDeadlines    accounts.Deadlines
+	mayHavePaused     bool          // a session has waited for a pause since resumePaused
+	spareJobBuffer    []byte        // for the reply of the next job; see awaitJob
 	census            *clientCensus // the last one, or nil
 
 	slotSampler slotstats.Sampler // last, because its samples would separate the other fields by several pages

@@ -138,7 +138,7 @@ func (x *execution) answerPublishingStep(q *execStep, w *resp.Writer) {
 	s := x.session
 	x.publishStep(q)
 	w.Int(int64(q.sent.receivers))
-	s.loop.metrics.Commands[q.Entry.ID].Calls++
+	s.loop.metrics.AddCall(q.Entry.ID)
 	s.record(&call{caller: caller{db: q.db}, entry: q.Entry}, &outcome{result: result{took: q.sent.took}, args: q.Args}, 0)
 }
 

@@ -5,7 +5,6 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // A read that has to wait examines the later commands of its pipeline, so that the pipeline waits only once:
@@ -79,7 +78,6 @@ func (s *session) lookAhead() {
 		defer func() { s.cold.Wait(own.cold.EndLookAhead(s.cold.Fetch())) }()
 	case s.waits.kind == forConfirmation && s.forwards() && !s.host.Node.Routing.Load().IsWhole(s.db):
 		left = maxProofLookAhead
-		s.arrivedAt = min(s.arrivedAt, process.Uptime())
 	}
 	if left == 0 || s.multi != nil {
 		return
@@ -94,7 +92,7 @@ func (s *session) lookAhead() {
 		switch ls, _, why := s.inspect(e.Descriptor, args); {
 		case why != nil:
 		case !isCold:
-			ls.wantsProof = ls.wantsProof || ls.lacksProof(s.arrivedAt)
+			s.requestProof(ls)
 		case e.Descriptor.Flags&ignored == 0 && !ls.shard.Engine.Behind():
 			keys := ls.collectCold(e.Descriptor, s.db, args)
 			if keys > ls.shard.Engine.Keys().FetchWindow() { // too many: fetch them when the command runs

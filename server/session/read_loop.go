@@ -102,6 +102,17 @@ func (s *session) runResident(r *request, ls *loopShard, desc *command.Command, 
 	return w, outcome, s.reject(r, "ERR the data cannot be read")
 }
 
+// tryRead runs a read on the loop if that needs no wait, and reports whether it did. Otherwise w may have part of a reply. Expired keys
+// count as absent. It checks no leadership.
+func (ls *loopShard) tryRead(c *engine.Call, w reply.Writer) bool {
+	defer ls.loop.endRead()
+	if ls.lockedReader().Conflicts(c.Descriptor, c.DB, c.Args) {
+		return false
+	}
+	outcome, err := ls.read(c, true, w)
+	return err == nil && outcome == engine.Answered
+}
+
 // read runs a read on the loop's reader. If past is set, expired keys count as absent.
 func (ls *loopShard) read(c *engine.Call, past bool, w reply.Writer) (engine.Outcome, error) {
 	ls.assertLocked()

@@ -73,15 +73,21 @@ func (m *master) selectShards(reads, readOnly bool) (why string) {
 
 // refresh reads the state of the replicas until two passes agree. A single pass could miss a slot that moves between them.
 func (m *master) refresh() {
-	for agree := false; !agree; {
+	var room [8]localReplica
+	for {
 		m.routing = m.host.Node.Routing.Load()
-		list := make([]localReplica, len(m.routing.Owners))
-		for i, o := range m.routing.Owners {
+		list := room[:0]
+		for _, o := range m.routing.Owners {
+			var x localReplica
 			if o.Local != nil {
-				list[i] = m.observe(o.Local)
+				x = m.observe(o.Local)
 			}
+			list = append(list, x)
 		}
-		agree, m.replicas = slices.Equal(list, m.replicas), list
+		if slices.Equal(list, m.replicas) {
+			return
+		}
+		m.replicas = slices.Clone(list)
 	}
 }
 
@@ -196,10 +202,27 @@ func (h *Host) ledRecently() bool {
 // scanInterrupted is the error of an iteration that cannot cover its scope.
 const scanInterrupted = "ERR slots that this iteration has not reached yet have moved to another node: get the list of masters again, and restart the scan"
 
+// servedSlots is the scope of the scans that begin in one state of a master.
+type servedSlots struct {
+	routing  *node.Routing
+	replicas []localReplica
+	slots    *index.Slots
+}
+
+// servedSlots returns the scope of a scan that begins now, which the caller must not modify.
+func (m *master) servedSlots() *index.Slots {
+	last := m.host.lastServedSlots.Load()
+	if last == nil || last.routing != m.routing || !slices.Equal(last.replicas, m.replicas) {
+		last = &servedSlots{m.routing, m.replicas, new(m.scan()).Slots()}
+		m.host.lastServedSlots.Store(last)
+	}
+	return last.slots
+}
+
 // scanScope returns the scope of the iteration that a cursor belongs to, and the position at which it continues.
 func (m *master) scanScope(cursor uint64) (scope *index.Slots, position uint64) {
 	if cursor == 0 {
-		return new(m.scan()).Slots(), 0
+		return m.servedSlots(), 0
 	}
 	if scope, position = m.host.scanScopes.Find(cursor); scope != nil {
 		return scope, position

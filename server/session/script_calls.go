@@ -124,7 +124,7 @@ func (l *Loop) mergeScriptCalls(calls resp.Calls) {
 		return
 	}
 	for e, stat := range c.stats {
-		l.metrics.Commands[e.ID].Add(stat)
+		l.metrics.AddStat(e.ID, stat)
 	}
 	for _, code := range c.codes {
 		l.host.Errors.Count(code)

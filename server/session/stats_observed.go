@@ -19,7 +19,6 @@ type observedStats struct {
 func (o *observedStats) init(h *Host) {
 	busy := func() bool { return h.Node.HasBusyShard() }
 	o.totals.Init(h.Totals, busy)
-	o.totals.Try = h.tryTotals
 	o.commands.Init(h.commandStats, busy)
 	o.usageFlush.Init(h.flushUsage, busy)
 	o.hotKeys.Init(func() []hotkeys.Window { return Ask(h, (*Loop).HotKeysWindow) }, busy)
@@ -55,7 +54,7 @@ func (c Client) Observe(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
 	c.s.replyFromPool(c.s.host.Workers.Observers, nil, args, do, new([]logPosition))
 }
 
-// ObserveBriefly is Observe for a report that usually takes microseconds, and asks the loops for nothing but ObservedTotals.
+// ObserveBriefly is Observe for a report that usually takes microseconds, and waits for no loop; see TryTotals.
 func (c Client) ObserveBriefly(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
-	c.s.replyBriefly(c.s.host.Workers.Observers, args, do)
+	c.s.replyBriefly(args, do)
 }

@@ -19,45 +19,48 @@ func (l *Loop) sampleRates() {
 }
 
 // Totals returns the statistics summed over all loops, which the caller must not modify. It must not be called on a loop.
-func (h *Host) Totals() stats.Totals {
-	t := h.sumTotals(Ask(h, (*Loop).totals))
-	h.observed.totals.Set(t)
+func (h *Host) Totals() (t stats.Totals) {
+	Ask(h, func(l *Loop) struct{} { // one loop at a time
+		l.addTotals(&t)
+		return struct{}{}
+	})
+	h.completeTotals(&t)
 	return t
 }
 
-// tryTotals returns the statistics of Totals if it can borrow all loops.
-func (h *Host) tryTotals() (t stats.Totals, ok bool) {
-	parts, ok := peek(h, nil, (*Loop).totals)
-	if !ok {
-		return t, false
+// TryTotals sets t to the result of Host.Totals, and reports whether that was possible without a wait.
+func (c Client) TryTotals(t *stats.Totals) bool {
+	*t = stats.Totals{}
+	if !c.s.loop.visitAll(func(l *Loop) { l.addTotals(t) }) {
+		return false
 	}
-	return h.sumTotals(parts), true
+	if c.s.req.tally == stats.Untallied { // the running command is counted after its handler, which a worker would see
+		t.Calls++
+	}
+	c.s.host.completeTotals(t)
+	return true
 }
 
-func (h *Host) sumTotals(loops []*stats.Totals) (t stats.Totals) {
+// completeTotals adds what belongs to no loop, and keeps the result for ObservedTotals.
+func (h *Host) completeTotals(t *stats.Totals) {
 	c := &t.Clients
 	c.Channels, c.Patterns, c.ShardChannels = h.Messages.Count(pubsub.Channel), h.Messages.Count(pubsub.Pattern), h.Messages.Count(pubsub.ShardChannel)
-	for i, l := range loops {
-		if l == nil { // the loop has stopped
-			continue
-		}
-		t.Add(l)
-		if i > 0 {
-			t.OtherReads += l.Traffic.Reads
-			t.OtherWrites += l.Traffic.Writes
-		}
-	}
-	return t
+	h.observed.totals.Set(t)
 }
 
-// totals returns the loop's statistics. It must run on the loop.
-func (l *Loop) totals() *stats.Totals {
-	t, census := l.metrics.Totals(), l.recentCensus()
-	t.CommandSums, t.Traffic, t.Responses = l.host.Table.sum(l.metrics.Commands), l.transport.Traffic(), l.timing.Sampled()
-	t.Clients = census.ClientTotals
-	t.Clients.Sessions = max(t.Clients.Sessions+len(l.sessions)-census.sessions, 0)
-	t.Traffic.LargestIn, t.Traffic.LargestOut = max(t.Traffic.LargestIn, census.largestIn), max(t.Traffic.LargestOut, census.largestOut)
-	return t
+// addTotals adds the loop's statistics to t. It must run on the loop.
+func (l *Loop) addTotals(t *stats.Totals) {
+	l.metrics.AddTo(t)
+	l.host.Table.addSums(&t.CommandSums, &l.metrics)
+	t.Responses.Add(new(l.timing.Sampled()))
+
+	census, traffic := l.recentCensus(), l.transport.Traffic()
+	traffic.LargestIn, traffic.LargestOut = max(traffic.LargestIn, census.largestIn), max(traffic.LargestOut, census.largestOut)
+	t.AddTraffic(&traffic, l.id == 0)
+
+	clients := census.ClientTotals
+	clients.Sessions = max(clients.Sessions+len(l.sessions)-census.sessions, 0)
+	t.Clients.Add(&clients)
 }
 
 // clientCensus is the result of a walk over a loop's sessions.
@@ -90,10 +93,9 @@ func (l *Loop) takeCensus() *clientCensus {
 			c.Forwarded++
 		}
 	}
-	c.Waiting = map[string]int{}
 	for _, s := range l.sessions {
 		if kind := s.waits.reportedKind(); kind != nil {
-			c.Waiting[kind.name]++
+			c.CountWaiting(kind.name, 1)
 			if kind.blocked {
 				c.Blocked++
 			}

@@ -66,7 +66,7 @@ func (x *execution) recordDataSteps() (ran bool) {
 	for i := range x.steps {
 		if q := &x.steps[i]; q.isData {
 			c, o := call{caller: caller{db: q.db}, entry: q.Entry}, outcome{result: q.result, args: q.Args}
-			s.loop.metrics.Commands[q.Entry.ID].Calls++
+			s.loop.metrics.AddCall(q.Entry.ID)
 			s.record(&c, &o, max(q.to-q.from, 0))
 		}
 	}

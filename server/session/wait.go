@@ -100,6 +100,7 @@ func (s *session) block(k *waitKind, state any) wait {
 		s.timing.BeginWait(k.charged, k.name)
 	}
 	s.needsNewProof = s.needsNewProof || !s.req.onFollower && k != forConfirmation
+	l.mayHavePaused = l.mayHavePaused || k == forPause
 	l.lastWaitID++
 	w := wait{s, l.lastWaitID}
 	s.waits = waitState{kind: k, id: w.id, state: state}

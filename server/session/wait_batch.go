@@ -142,13 +142,8 @@ func (s *session) findReadyKey(r *request, ls *loopShard, wanted *command.Wanted
 
 // checkNews reports whether an XREADGROUP would return entries, create its consumer or fail, if the loop can find that out.
 func (ls *loopShard) checkNews(db int, args [][]byte) (hasNews, isKnown bool) {
-	defer ls.loop.endRead()
-	if ls.lockedReader().Conflicts(command.NewsDescriptor, db, args) {
-		return false, false
-	}
 	var news resp.Writer
-	outcome, err := ls.read(&engine.Call{Descriptor: command.NewsDescriptor, DB: db, Args: args, NoTouch: true}, true, &news)
-	isKnown = err == nil && outcome == engine.Answered
+	isKnown = ls.tryRead(&engine.Call{Descriptor: command.NewsDescriptor, DB: db, Args: args, NoTouch: true}, &news)
 	return isKnown && gather.Integer(news.Buf) == command.News, isKnown
 }
 

@@ -23,12 +23,20 @@ func (h *Host) Unpause() {
 // resumePaused makes the paused sessions of all loops retry their commands.
 func (h *Host) resumePaused() {
 	for _, l := range h.loops {
-		l.transport.Post(l.resumePaused)
+		isNeeded := true
+		l.transport.Visit(func() { isNeeded = l.mayHavePaused })
+		if isNeeded {
+			l.transport.Post(l.resumePaused)
+		}
 	}
 }
 
 // resumePaused resumes the loop's paused sessions in the order in which they were paused. It must run on the loop.
 func (l *Loop) resumePaused() {
+	if !l.mayHavePaused {
+		return
+	}
+	l.mayHavePaused = false
 	var paused []wait
 	for _, s := range l.sessions {
 		if s.waits.kind == forPause {

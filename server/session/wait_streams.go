@@ -50,6 +50,8 @@ func (s *session) readStreamsOrWait(r *request, wanted *command.Wanted) step {
 		if st := s.batchBlocking(r, wanted); st != proceed {
 			return st
 		}
+	} else if s.unfinished() > 0 {
+		s.requestProof(s.loop.shardState(s.home.shard)) // it then arrives with the commit of those calls
 	}
 	ls, term, st := s.admitBlocking(r)
 	if st != proceed {
@@ -76,12 +78,8 @@ func (s *session) readStreamsOrWait(r *request, wanted *command.Wanted) step {
 
 // readReadyEntries finishes an XREAD on the loop, and reports whether that was possible.
 func (s *session) readReadyEntries(r *request, ls *loopShard) bool {
-	defer s.loop.endRead()
-	if ls.lockedReader().Conflicts(r.entry.Descriptor, r.db, r.args) {
-		return false
-	}
 	found := streamReply{Writer: s.writer()}
-	if outcome, err := ls.read(new(r.engineCall(r.entry.Descriptor, r.args)), true, &found); err != nil || outcome != engine.Answered || found.waits {
+	if !ls.tryRead(new(r.engineCall(r.entry.Descriptor, r.args)), &found) || found.waits {
 		return false
 	}
 	s.respond(r, found.Writer, s.loop.lap())

@@ -72,37 +72,38 @@ func Ask[T any](h *Host, collect func(l *Loop) T) []T {
 	return parts
 }
 
-// maxPeekedSessions limits the sessions of other loops that a loop visits itself.
-const maxPeekedSessions = 4096
+// maxVisitedSessions limits the sessions of other loops that a loop visits itself.
+const maxVisitedSessions = 4096
 
-// peek is Ask without a wait: it borrows the loops, and fails unless all are idle. from is the caller's loop, or nil. collect has
-// the limits of transport.Loop.Borrow, and may have run on some loops after a failure.
-func peek[T any](h *Host, from *Loop, collect func(l *Loop) T) (parts []T, ok bool) {
+// visitAll calls read for each loop without waking any, and reports whether all the others were asleep. read has the limits of
+// transport.Loop.Visit, and may have run for some loops after a failure.
+func (l *Loop) visitAll(read func(l *Loop)) bool {
+	h := l.host
+	if !h.isIdleBeside(l) {
+		return false
+	}
 	if len(h.loops) > 1 {
 		defer h.Net.HoldMoves()()
 	}
-	if !h.isIdleBeside(from) && from != nil || h.Net.HasMovingConns() {
-		return nil, false
+	if h.Net.HasMovingConns() {
+		return false
 	}
-	parts = make([]T, len(h.loops))
-	sessions := 0
-	for i, l := range h.loops {
-		if l == from {
-			parts[i] = collect(l)
+	room := maxVisitedSessions
+	for _, other := range h.loops {
+		if other == l {
 			continue
 		}
-		ok = false
-		l.transport.Borrow(func() {
-			sessions += len(l.sessions)
-			if ok = from == nil || sessions <= maxPeekedSessions; ok {
-				parts[i] = collect(l)
+		isAsleep := other.transport.Visit(func() {
+			if room -= len(other.sessions); room >= 0 {
+				read(other)
 			}
 		})
-		if !ok {
-			return nil, false
+		if !isAsleep || room < 0 {
+			return false
 		}
 	}
-	return parts, true
+	read(l)
+	return true
 }
 
 // isIdleBeside reports whether all loops but one sleep.
@@ -113,7 +114,8 @@ func (h *Host) isIdleBeside(own *Loop) bool {
 // Inspect is Gather for a collect that may be repeated, and leaves no work for its loop. If the other loops are idle, it answers to w
 // at once.
 func Inspect[T any](c Client, w *resp.Writer, collect func(l *Loop) T, answer func(parts []T, w *resp.Writer)) {
-	if parts, ok := peek(c.s.host, c.s.loop, collect); ok {
+	parts := make([]T, len(c.s.host.loops))
+	if c.s.loop.visitAll(func(l *Loop) { parts[l.id] = collect(l) }) {
 		answer(parts, w)
 		return
 	}
@@ -122,8 +124,8 @@ func Inspect[T any](c Client, w *resp.Writer, collect func(l *Loop) T, answer fu
 
 // MayConcernAnyLoop returns false if it can tell without waking a loop that concerns holds for none. concerns must change nothing.
 func (c Client) MayConcernAnyLoop(concerns func(l *Loop) bool) bool {
-	parts, ok := peek(c.s.host, c.s.loop, concerns)
-	return !ok || slices.Contains(parts, true)
+	found := false
+	return !c.s.loop.visitAll(func(l *Loop) { found = found || concerns(l) }) || found
 }
 
 // replyFromPool runs do on a worker of the given pool, and finishes the session's request with the reply that it writes. do gets
@@ -136,16 +138,15 @@ func (s *session) replyFromPool(pool *workers.Pool, cancel <-chan struct{}, args
 // maxBriefShards is the number of local shards up to which their statistics are quick to collect.
 const maxBriefShards = 8
 
-// replyBriefly is replyFromPool for a read that usually takes microseconds, but may block. While the rest of the node is idle, it runs
-// as a brief job of the loop. There is only one such job, so that those of two loops cannot wait for each other, and a blocked one
-// sends its successors to the pool.
-func (s *session) replyBriefly(pool *workers.Pool, args [][]byte, do func(args [][]byte, w *resp.Writer)) {
-	h, shards := s.host, s.host.Node.Local()
+// replyBriefly is Client.Observe for a report that usually takes microseconds, but may block. While the rest of the node is idle, it runs
+// as a brief job of the loop. do must not wait for a loop. There is only one such job, so a blocked one sends its successors to the pool.
+func (s *session) replyBriefly(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
+	h, shards, pool := s.host, s.host.Node.Local(), s.host.Workers.Observers
 	isApplying := func(sh *node.Shard) bool {
 		_, active := sh.Group.Applying()
 		return active
 	}
-	isIdle := len(shards) <= maxBriefShards && !slices.ContainsFunc(shards, isApplying) && h.isIdleBeside(s.loop) && !h.Net.HasMovingConns()
+	isIdle := len(shards) <= maxBriefShards && !slices.ContainsFunc(shards, isApplying) && h.isIdleBeside(s.loop)
 	if !isIdle || pool.Busy() > 0 || !h.hasBriefJob.CompareAndSwap(false, true) {
 		s.replyFromPool(pool, nil, args, do, new([]logPosition))
 		return
@@ -156,18 +157,27 @@ func (s *session) replyBriefly(pool *workers.Pool, args [][]byte, do func(args [
 	}, new([]logPosition)))
 }
 
+// maxSpareJobBuffer has room for the reply of INFO.
+const maxSpareJobBuffer = 64 << 10
+
 // awaitJob blocks the session, and returns the job that calls do and finishes the request.
 func (s *session) awaitJob(args [][]byte, do func(args [][]byte, w *resp.Writer), wrote *[]logPosition) (job func()) {
 	args = resp.CloneArgs(args)
 	s.req.args = args
-	w := s.host.newWriter(s.resp3)
+	w, l := s.host.newWriter(s.resp3), s.loop
+	w.Buf, l.spareJobBuffer = l.spareJobBuffer, nil
 	working := s.block(forWork, nil)
 	return func() {
 		begun := process.Uptime()
 		do(args, w)
 		took := process.Uptime() - begun
-		s.loop.transport.Post(func() {
-			working.answer(func() { s.respond(&s.req, w, took, *wrote...) })
+		l.transport.Post(func() {
+			working.answer(func() {
+				s.respond(&s.req, w, took, *wrote...)
+				if cap(w.Buf) <= maxSpareJobBuffer {
+					l.spareJobBuffer, w.Buf = w.Buf, nil
+				}
+			})
 			w.Reset() // even if the client has disconnected
 		})
 	}

@@ -50,20 +50,17 @@ func (l *Loop) runJobs() (owner bool) {
 }
 
 // RunInTurn is RunAfterTurn for a brief job, which runs before the output is flushed, as do the functions that it posts. The replies to
-// a pipeline of such jobs thus leave in one write. The job may borrow the loop.
+// a pipeline of such jobs thus leave in one write.
 func (l *Loop) RunInTurn(job func()) { l.jobs.brief = append(l.jobs.brief, job) }
 
 // runBriefJobs is runJobs for the jobs of RunInTurn.
 func (l *Loop) runBriefJobs() (owner bool) {
 	for j, n := &l.jobs, 0; len(j.brief) > 0 && n < maxBriefJobs; n++ {
-		l.runPosted() // the job's borrowing must not overtake these
 		job := j.brief[0]
 		j.brief = slices.Delete(j.brief, 0, 1)
-		l.loan.lend()
 		if !l.runJob(job) {
 			return false
 		}
-		l.loan.reclaim()
 		l.runPosted()
 	}
 	return true
@@ -123,6 +120,7 @@ func (s *Server) takeOverBlockedLoops(states []uint64) (active bool) {
 		if state != states[i] {
 			states[i], active = state, true
 		} else if state%2 == 1 && l.jobs.state.CompareAndSwap(state, state+1) {
+			l.needsTurn = true // a brief job has interrupted its turn
 			s.goFunc(l.run)
 			active = true
 		}

@@ -78,20 +78,14 @@ func TestWriteNowKeepsTheOrder(t *testing.T) {
 	})
 }
 
-func TestBriefJobBorrowsItsLoopAndPrecedesTheFlush(t *testing.T) {
+func TestBriefJobPrecedesTheFlush(t *testing.T) {
 	eachTransport(t, func(t *testing.T, h *house) {
 		client := h.client()
 		conn := receive(t, "the connection", h.conns)
 		loop := conn.Loop()
 		loop.Post(func() {
 			conn.Write([]byte("+first\r\n"))
-			loop.RunInTurn(func() {
-				reply := "+refused\r\n"
-				for !loop.Borrow(func() { reply = "+second\r\n" }) { // the watchdog may have taken the loop over
-					runtime.Gosched()
-				}
-				loop.Post(func() { conn.Write([]byte(reply)) })
-			})
+			loop.RunInTurn(func() { loop.Post(func() { conn.Write([]byte("+second\r\n")) }) })
 		})
 		client.expect("+first\r\n+second\r\n")
 	})
@@ -112,23 +106,55 @@ func TestBlockedBriefJobDoesNotHoldTheOutput(t *testing.T) {
 	}, oneLoop)
 }
 
-func TestBorrowerExcludesTheLoop(t *testing.T) {
+func TestVisitorExcludesTheLoop(t *testing.T) {
 	eachTransport(t, func(t *testing.T, h *house) {
 		h.client()
 		loop := receive(t, "the connection", h.conns).Loop()
 		for range 100 {
-			isBorrowed, seen := false, make(chan bool, 1)
-			for !loop.Borrow(func() {
-				isBorrowed = true
-				loop.Post(func() { seen <- isBorrowed })
+			isVisited, seen := false, make(chan bool, 1)
+			for !loop.Visit(func() {
+				isVisited = true
+				loop.Post(func() { seen <- isVisited })
 				runtime.Gosched()
-				isBorrowed = false
+				isVisited = false
 			}) {
 				runtime.Gosched()
 			}
 			if receive(t, "the posted function", seen) {
-				t.Fatal("the loop has run beside its borrower")
+				t.Fatal("the loop has run beside its visitor")
 			}
 		}
+	})
+}
+
+func TestVisitorOvertakesNoPostedFunction(t *testing.T) {
+	eachTransport(t, func(t *testing.T, h *house) {
+		h.client()
+		loop := receive(t, "the connection", h.conns).Loop()
+		for range 100 {
+			hasRun, seen := false, false
+			loop.Post(func() { hasRun = true })
+			for !loop.Visit(func() { seen = hasRun }) {
+				runtime.Gosched()
+			}
+			if !seen {
+				t.Fatal("the visitor has run before a function that was posted earlier")
+			}
+		}
+	})
+}
+
+func TestLoopSurvivesThePanicOfItsVisitor(t *testing.T) {
+	eachTransport(t, func(t *testing.T, h *house) {
+		client := h.client()
+		loop := receive(t, "the connection", h.conns).Loop()
+		func() {
+			defer func() { _ = recover() }()
+			for !loop.Visit(func() { panic("in the visitor") }) {
+				runtime.Gosched()
+			}
+		}()
+		client.send("LEN abc\r\n")
+		client.expect(":3\r\n")
 	})
 }

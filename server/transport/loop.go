@@ -28,7 +28,12 @@ type Loop struct {
 	tickCount  atomic.Uint64 // ticks so far
 	ended      atomic.Bool
 	jobs       jobs
-	loan       loan
+
+	// sleep lets Visit use the loop's state while the loop is blocked in its wait.
+	sleep struct {
+		lock.Mutex[sleepLock]
+		isBlocked bool // the loop changes it under the lock, and may read it without
+	}
 
 	// The rest belongs to the loop's goroutine.
 	running         []func() // swapped with posted.fns to reuse both slices
@@ -52,7 +57,7 @@ func newLoop(id int, s *Server) (*Loop, error) {
 		return nil, err
 	}
 	l := &Loop{id: id, server: s, poll: p, conns: make(map[uint64]*Conn), now: time.Now()}
-	l.tickFn, l.traffic.wokeAt, l.loan.returned = l.tick, l.now, make(chan struct{}, 1)
+	l.tickFn, l.traffic.wokeAt = l.tick, l.now
 	if b, ok := p.(busyPoller); ok && s.opts.BusyPoll != nil {
 		l.polling.poller, l.polling.stop = b, l.shouldStopPolling
 	}
@@ -99,9 +104,6 @@ func (l *Loop) Post(fn func()) bool {
 
 // run serves the loop until it stops, or until the watchdog gives the loop to another goroutine.
 func (l *Loop) run() {
-	if l.loan.reclaim() { // a brief job has interrupted a turn
-		l.needsTurn = true
-	}
 	for {
 		if len(l.jobs.pending) > 0 {
 			if !l.runJobs() {
@@ -165,11 +167,9 @@ func (l *Loop) wait() (parked bool) {
 	if !l.busyPoll(idleSince) {
 		l.asleep.Store(true) // from here on a post wakes the loop
 		if !l.hasPosted() {
-			l.traffic.isIdle = true
-			l.loan.lend()
+			l.setBlocked(true)
 			parked = l.poll.block()
-			l.loan.reclaim()
-			l.traffic.isIdle = false
+			l.setBlocked(false)
 		}
 		l.asleep.Store(false)
 	}
@@ -178,6 +178,28 @@ func (l *Loop) wait() (parked bool) {
 	l.traffic.wokeAt = l.now
 	l.recordWait(idleSince, parked)
 	return parked
+}
+
+func (l *Loop) setBlocked(isBlocked bool) {
+	l.sleep.Lock()
+	defer l.sleep.Unlock()
+	l.sleep.isBlocked = isBlocked
+}
+
+// Visit calls read if the loop sleeps and has run all posted functions, and reports whether it did. That costs far less than waking
+// the loop, which stays asleep until read returns. read may look at the loop's state, but must neither block nor leave work for the
+// loop. Any goroutine may call Visit.
+func (l *Loop) Visit(read func()) bool {
+	if !l.sleep.TryLock() {
+		return false
+	}
+	defer l.sleep.Unlock()
+	if !l.sleep.isBlocked || !l.asleep.Load() {
+		return false
+	}
+	l.now = time.Now()
+	read()
+	return true
 }
 
 func (l *Loop) hasPosted() bool {

@@ -21,7 +21,6 @@ type Traffic struct {
 type traffic struct {
 	Traffic
 	wokeAt              time.Time // end of the loop's last wait
-	isIdle              bool      // the loop sleeps, so only a borrower can see it
 	recentIn, recentOut recentMax
 
 	written struct{ bytes, writes atomic.Uint64 } // updated by the streams' writer goroutines
@@ -32,7 +31,7 @@ func (l *Loop) Traffic() Traffic {
 	t := l.traffic.Traffic
 	t.Out += l.traffic.written.bytes.Load()
 	t.Writes += l.traffic.written.writes.Load()
-	if !l.traffic.isIdle {
+	if !l.sleep.isBlocked {
 		t.Busy += time.Since(l.traffic.wokeAt)
 	}
 	t.LargestIn, t.LargestOut = l.traffic.recentIn.peakAt(l.now), l.traffic.recentOut.peakAt(l.now)

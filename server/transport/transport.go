@@ -18,8 +18,8 @@
 // The invariants:
 //
 //   - Everything that belongs to a loop's connections happens on its goroutine: all methods of Handler, all methods
-//     of Conn unless noted otherwise. Other goroutines use Loop.Post, or Loop.Borrow (borrow.go).
-//   - A loop blocks only in its wait, and briefly for a borrower. Sockets are non-blocking. Goroutines that serve a connection hand it
+//     of Conn unless noted otherwise. Other goroutines use Loop.Post, or read through Loop.Visit.
+//   - A loop blocks only in its wait, and briefly for a visitor. Sockets are non-blocking. Goroutines that serve a connection hand it
 //     bytes and take bytes, but never hold a lock while they are in a system call.
 //   - Handler.Closed is called exactly once, as the last call, at the end of a turn: never from within another call.
 //   - Whatever a handler does is followed by OnTurnEnd before the loop waits: where a handler is called after it (Closed,

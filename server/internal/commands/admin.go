@@ -95,7 +95,7 @@ func (p *Process) adminDescriptors() []session.Descriptor {
 				adminSub("MALLOC-STATS", 2, command.Tells, "4.0.0", "Returns statistics of the memory allocators.", memoryMallocStats, tipsPerShard...),
 				adminSub("PURGE", 2, 0, "4.0.0", "Returns unused memory to the operating system.", memoryPurge,
 					"request_policy:all_shards", "response_policy:all_succeeded"),
-				adminSub("STATS", 2, command.Tells, "4.0.0", "Returns a breakdown of the server's memory usage.", memoryStats, tipsPerShard...),
+				adminSub("STATS", 2, command.Tells, "4.0.0", "Returns a breakdown of the server's memory usage.", p.memoryStats, tipsPerShard...),
 			},
 		},
 	}

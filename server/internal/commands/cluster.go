@@ -453,7 +453,7 @@ func clusterCountKeys(c session.Client, args [][]byte, w *resp.Writer) {
 			return
 		}
 	}
-	readSlot(c, sh, command.CountKeysInSlot, args, false)
+	readSlot(c, sh, command.CountKeysInSlot, args)
 }
 
 func clusterGetKeys(c session.Client, args [][]byte, w *resp.Writer) {
@@ -465,12 +465,15 @@ func clusterGetKeys(c session.Client, args [][]byte, w *resp.Writer) {
 	case slot < 0 || slot >= front.Slots || count < 0:
 		w.Error("ERR Invalid slot or number of keys")
 	default:
-		readSlot(c, replicaOfSlot(c.Host().Node, uint16(slot)), command.GetKeysInSlot, args, count <= maxBriefSlotKeys)
+		sh, call := replicaOfSlot(c.Host().Node, uint16(slot)), &engine.Call{Descriptor: command.GetKeysInSlot, Args: args}
+		if sh == nil || count > maxSlotKeysOnLoop || !c.TryRead(sh, call, w) {
+			readSlot(c, sh, command.GetKeysInSlot, args)
+		}
 	}
 }
 
-// maxBriefSlotKeys is the number of keys in memory that a brief read of a slot may list.
-const maxBriefSlotKeys = 256
+// maxSlotKeysOnLoop is the number of keys up to which an event loop lists those of a slot.
+const maxSlotKeysOnLoop = 256
 
 // replicaOfSlot returns the local replica of a slot's shard, or nil.
 func replicaOfSlot(n *node.Node, slot uint16) *node.Shard {
@@ -481,14 +484,9 @@ func replicaOfSlot(n *node.Node, slot uint16) *node.Shard {
 	return r.Owners[r.Slots[slot]].Local
 }
 
-// readSlot answers COUNTKEYSINSLOT or GETKEYSINSLOT by running desc on sh, the result of replicaOfSlot. visitsFew is set if
-// it visits only a few keys.
-func readSlot(c session.Client, sh *node.Shard, desc *command.Command, args [][]byte, visitsFew bool) {
-	run := c.Slowly
-	if sh == nil || visitsFew && sh.Engine.Keys().AllWarm() {
-		run = c.Briefly
-	}
-	run(args, func(args [][]byte, w *resp.Writer) {
+// readSlot answers COUNTKEYSINSLOT or GETKEYSINSLOT on a worker, by running desc on sh, the result of replicaOfSlot.
+func readSlot(c session.Client, sh *node.Shard, desc *command.Command, args [][]byte) {
+	c.Slowly(args, func(args [][]byte, w *resp.Writer) {
 		err := node.ErrShardGone // this node has no keys of the slot
 		if sh != nil {
 			_, err = sh.Read(engine.Call{Descriptor: desc, Args: args}, engine.ReadOptions{}, w)

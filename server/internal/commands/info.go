@@ -1,7 +1,6 @@
 package commands
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -45,6 +44,7 @@ type infoSection struct {
 	name  string
 	alias string // another section whose name also selects this one
 	extra bool   // shown only if requested by name, or with "all" or "everything"
+	loops bool   // it may use infoSnapshot.loops
 	bulky bool   // shown only if requested by name
 	write func(f *infoSnapshot, b *infoText)
 }
@@ -54,11 +54,11 @@ type infoSection struct {
 // "larder_".
 var infoSections = []infoSection{
 	{name: "Server", write: infoServer},
-	{name: "Clients", write: infoClients},
-	{name: "Memory", write: infoMemory},
+	{name: "Clients", loops: true, write: infoClients},
+	{name: "Memory", loops: true, write: infoMemory},
 	{name: "Persistence", write: infoPersistence},
-	{name: "Stats", write: infoStats},
-	{name: "Replication", write: infoReplication},
+	{name: "Stats", loops: true, write: infoStats},
+	{name: "Replication", loops: true, write: infoReplication},
 	{name: "CPU", write: infoCPU},
 	{name: "Modules", write: infoModules},
 	{name: "Search", alias: "modules", extra: true, write: infoSearch}, // redis_exporter asks for INFO modules
@@ -73,7 +73,7 @@ var infoSections = []infoSection{
 	{name: "Hotkeys", extra: true, write: infoHotkeys},
 	{name: "History", bulky: true, write: infoHistory},
 	{name: "Cluster", write: func(f *infoSnapshot, b *infoText) { b.flag("cluster_enabled", f.host.Node.Clustered) }},
-	{name: "Larder", write: infoLarder},
+	{name: "Larder", loops: true, write: infoLarder},
 	{name: "Keyspace", write: infoKeyspace},
 }
 
@@ -86,27 +86,55 @@ type infoSnapshot struct {
 	peers   peer.Traffic
 	viewer  infoViewer
 
+	text infoText
+
 	// The figures that the methods of the same names have collected.
 	collected struct {
-		memory   *node.MemoryFigures
+		hasMemory, hasLoops bool
+
+		memory   node.MemoryFigures
 		shards   []node.ShardFigures
 		raft     *raftfsm.Stats
-		loops    *stats.Totals
+		loops    stats.Totals
 		commands []stats.CommandStat
 	}
 }
 
+// infoSnapshots saves INFO most of its allocations, whose collection would take a quarter of its time.
+var infoSnapshots = sync.Pool{New: func() any { return new(infoSnapshot) }}
+
+// newSnapshot returns a snapshot without figures. The caller releases it.
+func (p *Process) newSnapshot(h *session.Host, viewer infoViewer) *infoSnapshot {
+	f := infoSnapshots.Get().(*infoSnapshot)
+	f.host, f.process, f.viewer = h, p, viewer
+	return f
+}
+
+func (f *infoSnapshot) release() {
+	buf := f.text.buf[:0]
+	*f = infoSnapshot{}
+	f.text.buf = buf
+	infoSnapshots.Put(f)
+}
+
+// tryLoops collects the figures of the loops on the client's loop, and reports whether that was possible. A job of a loop cannot
+// wait for them.
+func (f *infoSnapshot) tryLoops(c session.Client) bool {
+	f.collected.hasLoops = c.TryTotals(&f.collected.loops)
+	return f.collected.hasLoops
+}
+
 func (f *infoSnapshot) memory() *node.MemoryFigures {
-	if f.collected.memory == nil {
-		f.collected.memory = new(f.host.Node.Memory())
+	if !f.collected.hasMemory {
+		f.collected.memory, f.collected.hasMemory = f.host.Node.Memory(), true
 	}
-	return f.collected.memory
+	return &f.collected.memory
 }
 
 // keys returns memory().Keys without collecting the rest.
 func (f *infoSnapshot) keys() *keyspace.Stats {
-	if f.collected.memory == nil {
-		return new(f.host.Node.KeyStats())
+	if !f.collected.hasMemory {
+		f.collected.memory.Keys = f.host.Node.KeyStats()
 	}
 	return &f.collected.memory.Keys
 }
@@ -127,10 +155,15 @@ func (f *infoSnapshot) raft() *raftfsm.Stats {
 }
 
 func (f *infoSnapshot) loops() *stats.Totals {
-	if f.collected.loops == nil {
-		f.collected.loops = new(f.host.ObservedTotals())
+	if !f.collected.hasLoops {
+		f.collected.loops, f.collected.hasLoops = f.host.ObservedTotals(), true
 	}
-	return f.collected.loops
+	return &f.collected.loops
+}
+
+// clientMemory returns the size of the clients' sessions and buffers.
+func (f *infoSnapshot) clientMemory() int64 {
+	return int64(f.loops().Clients.Memory) + f.host.Net.LinkMemory()
 }
 
 func (f *infoSnapshot) commands() []stats.CommandStat {
@@ -142,48 +175,57 @@ func (f *infoSnapshot) commands() []stats.CommandStat {
 
 func (p *Process) info(c session.Client, args [][]byte, _ *resp.Writer) {
 	db, _ := metadata.FindDatabase(c.Host().Node.Databases(), c.DB())
-	srv, viewer := c.Host(), infoViewer{c.Port(), c.IsSecure(), c.User(), db.Policy}
+	f := p.newSnapshot(c.Host(), infoViewer{c.Port(), c.IsSecure(), c.User(), db.Policy})
 	sections := infoSections
-	if viewer.port == session.SentinelPort {
+	if c.Port() == session.SentinelPort {
 		sections = sentinelInfoSections
 	}
 	list := selectSections(sections, args[1:])
-	render := func(_ [][]byte, w *resp.Writer) { w.Verbatim("txt", p.renderInfo(srv, list, viewer)) }
 	// Further sections wait for the loops, and the keys of several shards are counted by other nodes.
-	if slices.ContainsFunc(list, func(s *infoSection) bool { return s.extra || s.bulky }) || srv.Node.Routing.Load().Sharded() {
-		c.Observe(args, render)
+	isBrief := !slices.ContainsFunc(list, func(s *infoSection) bool { return s.extra || s.bulky }) && !f.host.Node.Routing.Load().Sharded()
+	if slices.ContainsFunc(list, func(s *infoSection) bool { return s.loops }) && !f.tryLoops(c) {
+		isBrief = false
+	}
+	f.reply(c, args, isBrief, func(w *resp.Writer) { w.VerbatimBytes("txt", f.render(list)) })
+}
+
+// reply answers the client's command with write, which does not run on the loop, and then releases f.
+func (f *infoSnapshot) reply(c session.Client, args [][]byte, isBrief bool, write func(w *resp.Writer)) {
+	do := func(_ [][]byte, w *resp.Writer) {
+		write(w)
+		f.release()
+	}
+	if isBrief {
+		c.ObserveBriefly(args, do)
 	} else {
-		c.ObserveBriefly(args, render)
+		c.Observe(args, do)
 	}
 }
 
 // Figures returns the text of INFO everything, followed by CLUSTER INFO in cluster mode. It must not be called on a
 // loop.
 func (p *Process) Figures(h *session.Host) string {
-	text := p.renderInfo(h, selectSections(infoSections, [][]byte{[]byte("everything")}), infoViewer{})
+	f := p.newSnapshot(h, infoViewer{})
+	defer f.release()
+	text := string(f.render(selectSections(infoSections, [][]byte{[]byte("everything")})))
 	if h.Node.Clustered {
 		text += "\r\n# Cluster Info\r\n" + clusterInfoText(h, true) // the metric shows any slot without a leader
 	}
 	return text
 }
 
-// renderInfo returns the text of INFO sections. It must not be called on a loop.
-func (p *Process) renderInfo(h *session.Host, list []*infoSection, viewer infoViewer) string {
-	if len(list) == 0 {
-		return ""
-	}
-	f := &infoSnapshot{host: h, process: p, config: h.Config.Load(), now: time.Now(), peers: h.Node.Member.Traffic(), viewer: viewer}
-	b := infoTexts.Get().(*infoText)
-	defer infoTexts.Put(b)
-	b.Reset()
+// render returns the text of INFO sections, which is valid until release. It must not be called on a loop.
+func (f *infoSnapshot) render(list []*infoSection) []byte {
+	f.config, f.now, f.peers = f.host.Config.Load(), time.Now(), f.host.Node.Member.Traffic()
+	b := &f.text
 	for i, s := range list {
 		if i > 0 {
 			b.WriteString("\r\n")
 		}
-		b.end(append(append(b.AvailableBuffer(), "# "...), s.name...))
+		b.end(append(append(b.buf, "# "...), s.name...))
 		s.write(f, b)
 	}
-	return b.String()
+	return b.buf
 }
 
 // selectSections returns the sections that the arguments of INFO request, in output order.
@@ -212,22 +254,28 @@ func (s *infoSection) matches(word []byte) bool {
 }
 
 // infoText builds the text of INFO. Its methods append "name:value" lines.
-type infoText struct{ bytes.Buffer }
+type infoText struct{ buf []byte }
 
-var infoTexts = sync.Pool{New: func() any { return new(infoText) }}
-
-// begin returns the start of a field, to which the caller appends the value for end.
-func (b *infoText) begin(name string) []byte {
-	return append(append(b.AvailableBuffer(), name...), ':')
+// Write implements io.Writer. It never fails.
+func (b *infoText) Write(p []byte) (int, error) {
+	b.buf = append(b.buf, p...)
+	return len(p), nil
 }
 
-func (b *infoText) end(field []byte) { b.Write(append(field, '\r', '\n')) }
+func (b *infoText) WriteString(s string) { b.buf = append(b.buf, s...) }
+
+func (b *infoText) String() string { return string(b.buf) }
+
+// begin returns the text with the start of a field, to which the caller appends the value for end.
+func (b *infoText) begin(name string) []byte { return append(append(b.buf, name...), ':') }
+
+func (b *infoText) end(text []byte) { b.buf = append(text, '\r', '\n') }
 
 // text replaces line breaks in a value, such as an error from another program. Otherwise the rest of the value would be parsed as
 // another field.
 func (b *infoText) text(name, value string) {
 	field := append(b.begin(name), value...)
-	for i := len(name); i < len(field); i++ {
+	for i := len(field) - len(value); i < len(field); i++ {
 		if field[i] == '\r' || field[i] == '\n' {
 			field[i] = ' '
 		}
@@ -240,7 +288,13 @@ func sanitizeFieldName(text string) string { return unsafeInNames.Replace(text) 
 
 var unsafeInNames = strings.NewReplacer("#", "_", ":", "_", "\r", "_", "\n", "_")
 
-func (b *infoText) int(name string, n int64) { b.end(strconv.AppendInt(b.begin(name), n, 10)) }
+func (b *infoText) int(name string, n int64) {
+	if n == 0 { // most fields are
+		b.end(append(b.begin(name), '0'))
+		return
+	}
+	b.end(strconv.AppendInt(b.begin(name), n, 10))
+}
 
 func (b *infoText) float(name string, f float64) {
 	b.end(strconv.AppendFloat(b.begin(name), f, 'f', 2, 64))
@@ -260,7 +314,7 @@ func (b *infoText) flag(name string, on bool) {
 func (b *infoText) size(name string, n int64) {
 	b.int(name, n)
 	b.WriteString(name)
-	b.text("_human", humanSize(n))
+	b.end(appendHumanSize(b.begin("_human"), n))
 }
 
 // status writes "ok" or "err".
@@ -446,7 +500,7 @@ func infoMemory(f *infoSnapshot, b *infoText) {
 	b.int("mem_replication_backlog", 0) // followers get their entries from the log
 	b.int("mem_total_replication_buffers", 0)
 	b.int("mem_clients_slaves", 0)
-	b.int("mem_clients_normal", int64(f.loops().Clients.Memory)+f.host.Net.LinkMemory())
+	b.int("mem_clients_normal", f.clientMemory())
 	b.int("mem_cluster_links", 0)
 	b.int("mem_aof_buffer", 0) // entries are written without a separate buffer
 	b.text("mem_allocator", "larder-front")
@@ -688,8 +742,8 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 	b.int("restart_msec", restart.FirstReply.Milliseconds())
 	document := f.host.Node.Member.DocumentFigures()
 	b.int("document_bytes", int64(document.Bytes))
-	b.text("replica_imbalance", fmt.Sprintf("%.2f", document.Replicas))
-	b.text("slot_imbalance", fmt.Sprintf("%.2f", document.Slots))
+	b.float("replica_imbalance", document.Replicas)
+	b.float("slot_imbalance", document.Slots)
 	b.int("unplaced_replicas", int64(f.host.Node.UnplacedReplicas()))
 	b.flag("needs_node", f.host.Node.NeedsNode())
 	level := f.host.Node.ClusterLevel()

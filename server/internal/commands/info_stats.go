@@ -103,7 +103,7 @@ func infoExpiryAndEviction(f *infoSnapshot, b *infoText) {
 	b.int("expired_subkeys", fields)
 	b.int("expired_keys", n.Expired.Load())
 	backlog, timed := n.ExpiryBacklog(), int64(0)
-	for _, count := range keys.Timed {
+	for _, count := range &keys.Timed {
 		timed += count
 	}
 	b.float("expired_stale_perc", 100*min(max(ratio(keys.Stale, keys.Looked), ratio(backlog.Keys, timed)), 1))

@@ -13,16 +13,18 @@ import (
 )
 
 // humanSize formats a byte count like the _human fields of INFO, such as "1.50M".
-func humanSize(n int64) string {
+func humanSize(n int64) string { return string(appendHumanSize(nil, n)) }
+
+func appendHumanSize(b []byte, n int64) []byte {
 	const unit, suffixes = 1024, "KMGT"
 	if n < unit {
-		return strconv.FormatInt(n, 10) + "B"
+		return append(strconv.AppendInt(b, n, 10), 'B')
 	}
 	f, i := float64(n)/unit, 0
 	for ; f >= unit && i < len(suffixes)-1; i++ {
 		f /= unit
 	}
-	return strconv.FormatFloat(f, 'f', 2, 64) + suffixes[i:i+1]
+	return append(strconv.AppendFloat(b, f, 'f', 2, 64), suffixes[i])
 }
 
 // ratio returns a/b, or 0 if b is 0.
@@ -33,24 +35,20 @@ func ratio(a, b int64) float64 {
 	return float64(a) / float64(b)
 }
 
-func memoryStats(c session.Client, args [][]byte, _ *resp.Writer) {
-	srv := c.Host()
-	c.ObserveBriefly(args, func(_ [][]byte, w *resp.Writer) {
-		m := srv.Node.Memory()
-		m.Clients = int64(srv.ObservedTotals().Clients.Memory) + srv.Net.LinkMemory()
-		writeMemoryStats(m, w)
-	})
+func (p *Process) memoryStats(c session.Client, args [][]byte, _ *resp.Writer) {
+	f := p.newSnapshot(c.Host(), infoViewer{})
+	f.reply(c, args, f.tryLoops(c), func(w *resp.Writer) { writeMemoryStats(f.memory(), f.clientMemory(), w) })
 }
 
 // writeMemoryStats writes the reply of MEMORY STATS.
-func writeMemoryStats(m node.MemoryFigures, w *resp.Writer) {
+func writeMemoryStats(m *node.MemoryFigures, clients int64, w *resp.Writer) {
 	overhead, fromSystem := m.Used-m.Dataset, m.Front+m.Cache+m.Runtime
 	whole := []struct {
 		name string
 		n    int64
 	}{
 		{"peak.allocated", m.Peak}, {"total.allocated", m.Used}, {"startup.allocated", m.Startup},
-		{"replication.backlog", 0}, {"clients.slaves", 0}, {"clients.normal", m.Clients}, {"cluster.links", 0},
+		{"replication.backlog", 0}, {"clients.slaves", 0}, {"clients.normal", clients}, {"cluster.links", 0},
 		{"aof.buffer", 0}, {"lua.caches", 0}, {"functions.caches", 0},
 		{"overhead.total", overhead}, {"keys.count", m.Total}, {"keys.bytes-per-key", int64(ratio(m.Dataset, m.Total))},
 		{"dataset.bytes", m.Dataset}, {"allocator.allocated", m.Used}, {"allocator.active", fromSystem},

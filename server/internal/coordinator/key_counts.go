@@ -38,7 +38,7 @@ func (sum KeyCounts) Add(counts KeyCounts) {
 // CountsOf extracts the counts of a shard or a node.
 func CountsOf(s *keyspace.Stats) KeyCounts {
 	counts := KeyCounts{}
-	for db, keys := range s.Keys {
+	for db, keys := range &s.Keys {
 		if keys > 0 {
 			c := KeyCount{Keys: keys, Timed: s.Timed[db], Fields: s.Fields[db]}
 			if s.Due[db] > 0 {

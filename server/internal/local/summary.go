@@ -17,7 +17,7 @@ type Summary struct {
 func (s *Summary) KeyCount() int64 { return keyCount(&s.Stats) }
 
 func keyCount(s *keyspace.Stats) (total int64) {
-	for _, keys := range s.Keys {
+	for _, keys := range &s.Keys {
 		total += keys
 	}
 	return total
@@ -25,7 +25,6 @@ func keyCount(s *keyspace.Stats) (total int64) {
 
 // StartSummary prepares Shard.Summary, and starts its first collection.
 func (sh *Shard) StartSummary() {
-	sh.Summary.Try = sh.trySummarize
 	sh.Summary.Init(sh.summarize, sh.IsBusy)
 	sh.Summary.Refresh()
 }
@@ -38,13 +37,22 @@ func (sh *Shard) summarize() Summary {
 	return Summary{Stats: sh.Engine.Keys().Stats(), UnsavedChanges: sh.Engine.UnsavedChanges()}
 }
 
-func (sh *Shard) trySummarize() (s Summary, ok bool) {
+// ReadSummary sets s to the result of Shard.Summary.Get. It needs no goroutine if the shard's lock is free.
+func (sh *Shard) ReadSummary(s *Summary) {
+	if sh.trySummarize(s) {
+		sh.Summary.Set(s)
+		return
+	}
+	*s = sh.Summary.Get()
+}
+
+func (sh *Shard) trySummarize(s *Summary) (ok bool) {
 	if !sh.Use() {
-		return s, false
+		return false
 	}
 	defer sh.Unuse()
-	s.Stats, s.UnsavedChanges, ok = sh.Engine.TryStats()
-	return s, ok
+	s.UnsavedChanges, ok = sh.Engine.TryStats(&s.Stats)
+	return ok
 }
 
 // minBusyTime is how long the state machine must stay in one call for its shard to count as busy.

@@ -434,6 +434,9 @@ func (r *Waiters) Figures() (keys int) {
 
 // GroupKeys returns the number of keys on which clients are blocked in XREADGROUP, which a deletion unblocks.
 func (r *Waiters) GroupKeys() (keys int) {
+	if !r.Any() {
+		return 0
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, queues := range r.mu.queues {

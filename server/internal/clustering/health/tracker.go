@@ -314,11 +314,17 @@ func micros(n int64) time.Duration { return time.Duration(n) * time.Microsecond 
 
 // Info returns the lines of INFO about the node's health.
 func (t *Tracker) Info() string {
-	h, network, flag := t.disk.Load(), t.network.Load(), map[bool]int{true: 1}
+	flag := func(isSet bool) int {
+		if isSet {
+			return 1
+		}
+		return 0
+	}
+	h, network := t.disk.Load(), t.network.Load()
 	state := t.diskState(h)
 	return fmt.Sprintf("larder_disk_health:%s\r\nlarder_disk_slow:%d\r\nlarder_disk_stalled:%d\r\n"+
 		"larder_disk_latency_usec:%d\r\nlarder_disk_oldest_usec:%d\r\nlarder_fitness:%s\r\n"+
 		"larder_bad_links:%d\r\nlarder_stuck_replicas:%d\r\nlarder_failed_nodes:%d\r\nlarder_cpu_starved:%d\r\nlarder_election_timeout_msec:%d\r\n",
-		state, flag[state == governor.DiskSlow], flag[state == governor.DiskStalled], h.Latency.Microseconds(), h.Oldest.Microseconds(), t.fitness(plan.AllGroups),
-		network.BadLinks, network.stuck, len(t.node.Unresponsive()), flag[t.Patience.Starved()], (t.electionTimeout + t.Patience.Extension()).Milliseconds())
+		state, flag(state == governor.DiskSlow), flag(state == governor.DiskStalled), h.Latency.Microseconds(), h.Oldest.Microseconds(), t.fitness(plan.AllGroups),
+		network.BadLinks, network.stuck, len(t.node.Unresponsive()), flag(t.Patience.Starved()), (t.electionTimeout + t.Patience.Extension()).Milliseconds())
 }

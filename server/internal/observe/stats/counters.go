@@ -17,16 +17,38 @@ import (
 
 // Counters holds the statistics of an event loop. Only the loop's goroutine may use it.
 type Counters struct {
-	Commands   []CommandStat // indexed by the IDs of commands
+	Commands   []CommandStat // indexed by the IDs of commands; only the methods may change Calls
 	LeaseReads uint64        // reads that a lease spared a leadership confirmation
 	ColdReads  uint64        // read commands that have waited for the disk
 	Reads      reads.Counts
 	Fetched    Fetched
 
+	called    []int  // the IDs of the commands with calls
 	forwarded uint64 // calls that a leader's session has counted
 	lookups   [keyspace.Databases]Lookups
 	rates     rateSampler
 }
+
+// AddCall counts a call of a command.
+func (c *Counters) AddCall(id int) {
+	s := &c.Commands[id]
+	if s.Calls == 0 {
+		c.called = append(c.called, id)
+	}
+	s.Calls++
+}
+
+// AddStat adds the statistics of several calls of a command.
+func (c *Counters) AddStat(id int, more *CommandStat) {
+	s := &c.Commands[id]
+	if s.Calls == 0 && more.Calls > 0 {
+		c.called = append(c.called, id)
+	}
+	s.Add(more)
+}
+
+// Called returns the IDs of the commands that have calls, which are usually few. The caller must not modify the list.
+func (c *Counters) Called() []int { return c.called }
 
 // Tally records which session counts a call and its error.
 type Tally uint8
@@ -43,7 +65,7 @@ const (
 func (c *Counters) CountCall(id int, t *Tally) {
 	if *t == Untallied {
 		*t = TalliedHere
-		c.Commands[id].Calls++
+		c.AddCall(id)
 	}
 }
 
@@ -55,7 +77,7 @@ func (c *Counters) CountForwarded(id int, t *Tally, leaderCounts bool) {
 		c.forwarded++
 	case *t != TalliedHere:
 		*t = TalliedHere
-		c.Commands[id].Calls++
+		c.AddCall(id)
 	}
 }
 
@@ -75,23 +97,30 @@ type Rated = [rated]uint64
 // SampleRates records the counters at a tick. It sets the element RatedCalls itself.
 func (c *Counters) SampleRates(now time.Time, counts Rated) {
 	counts[RatedCalls] = 0
-	for i := range c.Commands {
-		counts[RatedCalls] += c.Commands[i].Calls
+	for _, id := range c.called {
+		counts[RatedCalls] += c.Commands[id].Calls
 	}
 	c.rates.sample(now, counts)
 }
 
-// Totals returns a copy of the counters. It leaves the commands, the traffic, the clients and the response times to the caller.
-func (c *Counters) Totals() *Totals {
-	t := &Totals{
-		Lookups: c.lookups, Fetched: c.Fetched, Forwarded: c.forwarded,
-		LeaseReads: c.LeaseReads, ColdReads: c.ColdReads, Reads: c.Reads, PerSecond: c.rates.perSecond(),
+// AddTo adds the counters to t. It leaves the commands, the traffic, the clients and the response times to the caller.
+func (c *Counters) AddTo(t *Totals) {
+	for db, n := range &c.lookups {
+		if n != (Lookups{}) {
+			t.Lookups[db].Hits += n.Hits
+			t.Lookups[db].Misses += n.Misses
+			t.Hits += n.Hits
+			t.Misses += n.Misses
+		}
 	}
-	for _, n := range &c.lookups {
-		t.Hits += n.Hits
-		t.Misses += n.Misses
+	t.ColdReads += c.ColdReads
+	t.LeaseReads += c.LeaseReads
+	t.Forwarded += c.forwarded
+	t.Reads.Add(c.Reads)
+	t.Fetched.add(c.Fetched)
+	for i, rate := range c.rates.perSecond() {
+		t.PerSecond[i] += rate
 	}
-	return t
 }
 
 // Reset clears the counters.

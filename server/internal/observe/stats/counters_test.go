@@ -1,6 +1,7 @@
 package stats
 
 import (
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -26,7 +27,8 @@ func TestCallCountsOnOneNode(t *testing.T) {
 		if x.forwarded {
 			c.CountForwarded(0, &x.tally, x.leaderCounts)
 		}
-		if got := c.Totals(); c.Commands[0].Calls != x.calls || got.Forwarded != x.elsewhere {
+		var got Totals
+		if c.AddTo(&got); c.Commands[0].Calls != x.calls || got.Forwarded != x.elsewhere {
 			t.Errorf("%s: %d calls here and %d elsewhere, want %d and %d", x.name, c.Commands[0].Calls, got.Forwarded, x.calls, x.elsewhere)
 		}
 	}
@@ -39,16 +41,19 @@ func TestTotalsAddUpLoops(t *testing.T) {
 	c.Commands[1].Record(Untimed, false)
 	c.CountLookups(3, 2, 1)
 	c.Fetched.Count([]byte("*4\r\n+stale\r\n"))
-	sum, part := Totals{}, c.Totals()
-	part.Calls = c.Commands[1].Calls
-	s := c.Commands[1]
-	s.Add(&c.Commands[1])
+	var sum Totals
+	c.AddTo(&sum)
+	c.AddTo(&sum)
+	c.AddStat(0, &CommandStat{Rejected: 1})
+	c.AddStat(1, new(c.Commands[1]))
+	s, called := c.Commands[1], c.Called()
 	c.Reset()
-	for _, part := range []*Totals{part, part, c.Totals()} {
-		sum.Add(part)
+	c.AddTo(&sum)
+	if !slices.Equal(called, []int{1}) || len(c.Called()) != 0 {
+		t.Errorf("the called commands are %v, and %v after a reset; want [1] and none", called, c.Called())
 	}
-	if sum.Calls != 2 || s.Failed != 2 || s.Timed() != 2 || sum.Hits != 4 || sum.Lookups[3] != (Lookups{4, 2}) || sum.Fetched.Stale != 2 {
-		t.Errorf("the sum has %d calls, %+v, %d hits, %+v and %+v; want twice the loop's counts", sum.Calls, s, sum.Hits, sum.Lookups[3], sum.Fetched)
+	if s.Calls != 2 || s.Failed != 2 || s.Timed() != 2 || sum.Hits != 4 || sum.Lookups[3] != (Lookups{4, 2}) || sum.Fetched.Stale != 2 {
+		t.Errorf("the sum has %d calls, %+v, %d hits, %+v and %+v; want twice the loop's counts", s.Calls, s, sum.Hits, sum.Lookups[3], sum.Fetched)
 	}
 }
 

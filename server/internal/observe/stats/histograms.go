@@ -107,7 +107,8 @@ func (r *ResponseTimes) Record(d time.Duration) {
 	r[min(max(bits.Len64(uint64(max(d, 0)))-firstBucketShift, 0), len(r)-1)]++
 }
 
-func (r *ResponseTimes) add(other *ResponseTimes) {
+// Add adds the response times of another histogram.
+func (r *ResponseTimes) Add(other *ResponseTimes) {
 	for i, n := range other {
 		r[i] += n
 	}

@@ -92,7 +92,7 @@ type CommandSums struct {
 	Spent      time.Duration
 }
 
-// Totals holds the statistics of one event loop, or the sum over all loops.
+// Totals holds the statistics that are summed over all event loops.
 type Totals struct {
 	Hits, Misses uint64
 	Lookups      [keyspace.Databases]Lookups // by database
@@ -122,29 +122,13 @@ type ClientTotals struct {
 	ShardChannels            int
 }
 
-// Add adds the totals of an event loop.
-func (t *Totals) Add(l *Totals) {
-	t.Calls += l.Calls
-	t.WriteCalls += l.WriteCalls
-	t.ReadCalls += l.ReadCalls
-	t.Restores += l.Restores
-	t.Spent += l.Spent
-	t.Hits += l.Hits
-	t.Misses += l.Misses
-	for db, n := range l.Lookups {
-		t.Lookups[db].Hits += n.Hits
-		t.Lookups[db].Misses += n.Misses
+// AddTraffic adds the traffic of an event loop.
+func (t *Totals) AddTraffic(b *transport.Traffic, isFirstLoop bool) {
+	if !isFirstLoop {
+		t.OtherReads += b.Reads
+		t.OtherWrites += b.Writes
 	}
-	t.ColdReads += l.ColdReads
-	t.LeaseReads += l.LeaseReads
-	t.Forwarded += l.Forwarded
-	t.Reads.Add(l.Reads)
-	t.Fetched.add(l.Fetched)
-	t.Responses.add(&l.Responses)
-	for i := range t.PerSecond {
-		t.PerSecond[i] += l.PerSecond[i]
-	}
-	a, b := &t.Traffic, &l.Traffic
+	a := &t.Traffic
 	a.In += b.In
 	a.Out += b.Out
 	a.Reads += b.Reads
@@ -153,7 +137,10 @@ func (t *Totals) Add(l *Totals) {
 	a.Busy += b.Busy
 	a.LargestIn = max(a.LargestIn, b.LargestIn)
 	a.LargestOut = max(a.LargestOut, b.LargestOut)
-	c, d := &t.Clients, &l.Clients
+}
+
+// Add adds the clients of an event loop.
+func (c *ClientTotals) Add(d *ClientTotals) {
 	c.Sessions += d.Sessions
 	c.Forwarded += d.Forwarded
 	c.Blocked += d.Blocked
@@ -161,10 +148,15 @@ func (t *Totals) Add(l *Totals) {
 	c.Importers += d.Importers
 	c.Subscribers += d.Subscribers
 	c.Memory += d.Memory
+	for name, n := range d.Waiting {
+		c.CountWaiting(name, n)
+	}
+}
+
+// CountWaiting adds n clients in the wait of the given name.
+func (c *ClientTotals) CountWaiting(name string, n int) {
 	if c.Waiting == nil {
 		c.Waiting = map[string]int{}
 	}
-	for name, n := range d.Waiting {
-		c.Waiting[name] += n
-	}
+	c.Waiting[name] += n
 }

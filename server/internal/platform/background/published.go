@@ -12,9 +12,6 @@ const maxCollectWait = 10 * time.Millisecond
 // Published holds statistics whose collection can block, as on a lock that a long command holds. Readers get a new value if they
 // can, and otherwise the last one. At most one collection runs at a time.
 type Published[T any] struct {
-	// Try, if set before the first use, returns the current value if it can without waiting. That saves a goroutine.
-	Try func() (value T, ok bool)
-
 	load func() T
 	busy func() bool
 
@@ -49,10 +46,10 @@ func (p *Published[T]) Close() {
 }
 
 // Set replaces the last value by one that the caller has collected.
-func (p *Published[T]) Set(value T) {
+func (p *Published[T]) Set(value *T) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.last = value
+	p.mu.last = *value
 }
 
 // Refresh starts a collection unless one is running. It does not wait.
@@ -60,12 +57,6 @@ func (p *Published[T]) Refresh() { p.begin() }
 
 // Get returns a value that was collected after the call began, or the last one if the source is busy for too long.
 func (p *Published[T]) Get() T {
-	if p.Try != nil {
-		if value, ok := p.Try(); ok {
-			p.Set(value)
-			return value
-		}
-	}
 	c, isNew := p.begin()
 	if p.await(c) && !isNew {
 		c, _ = p.begin()

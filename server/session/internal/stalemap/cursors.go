@@ -26,6 +26,7 @@ type ScanScopes struct {
 		lock.Leaf
 		current, previous map[uint64]issuedCursor
 		distinct          map[index.Slots]*index.Slots // those of the current generation
+		latest            *index.Slots                 // one of distinct, or nil; saves hashing it
 	}
 }
 
@@ -56,7 +57,7 @@ func (s *ScanScopes) Issue(position uint64, scope *index.Slots) (cursor uint64) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for cursor = position; cursor != 0 && keyspace.CursorPosition(cursor) <= keyspace.CursorPosition(position); cursor-- {
-		if c := s.findLocked(cursor); c.scope == nil || c.position == position && *c.scope == *scope {
+		if c := s.findLocked(cursor); c.scope == nil || c.position == position && (c.scope == scope || *c.scope == *scope) {
 			s.storeLocked(cursor, issuedCursor{scope, position})
 			return cursor
 		}
@@ -69,11 +70,15 @@ func (s *ScanScopes) Issue(position uint64, scope *index.Slots) (cursor uint64) 
 func (s *ScanScopes) storeLocked(cursor uint64, c issuedCursor) {
 	if s.mu.current == nil || len(s.mu.current) >= maxScanCursors || len(s.mu.distinct) >= maxScanScopes {
 		s.mu.previous, s.mu.current, s.mu.distinct = s.mu.current, map[uint64]issuedCursor{}, map[index.Slots]*index.Slots{}
+		s.mu.latest = nil
 	}
-	if same := s.mu.distinct[*c.scope]; same != nil {
-		c.scope = same
-	} else {
-		s.mu.distinct[*c.scope] = c.scope
+	if c.scope != s.mu.latest {
+		if same := s.mu.distinct[*c.scope]; same != nil {
+			c.scope = same
+		} else {
+			s.mu.distinct[*c.scope] = c.scope
+		}
+		s.mu.latest = c.scope
 	}
 	s.mu.current[cursor] = c
 }

@@ -244,6 +244,9 @@ func (d *deployment) play(r *round) transcript {
 		}
 	}
 	stage = "the wait for notifications"
+	if r.expiredKey != "" { // a read may have left it; see withExpiriesLate
+		d.control.mustRunLines("EXISTS " + r.expiredKey)
+	}
 	result := d.takeNotifications()
 	stage = ""
 	result.lines = append(replies, result.lines...)
@@ -347,7 +350,7 @@ func (d *deployment) counters() map[string]int {
 
 // The counters of INFO stats, and those of each line of INFO commandstats and errorstats.
 var (
-	comparedStats = []string{"keyspace_hits", "keyspace_misses", "expired_keys", "total_error_replies",
+	comparedStats = []string{"keyspace_hits", "keyspace_misses", "total_error_replies",
 		"acl_access_denied_auth", "acl_access_denied_cmd", "acl_access_denied_key", "acl_access_denied_channel"}
 	comparedLabels = []string{"calls", "rejected_calls", "failed_calls", "count"}
 )

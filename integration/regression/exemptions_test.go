@@ -172,6 +172,19 @@ func dropExtraInvalidations(follower, node transcript) {
 	}
 }
 
+// dropInvalidationsAroundPops removes the sender's invalidations that the release does not send, if that client has pipelined a blocking pop.
+// In 0.14.0 the pop stops the pipeline. Now a later read is tracked before the earlier writes are applied, like any read behind a write.
+func dropInvalidationsAroundPops(r *round, current, released transcript) {
+	isBlockingPop := func(q request) bool {
+		desc := command.Lookup([]byte(q.words[0]))
+		return desc != nil && desc.Flags&command.Blocking != 0 && desc.Flags&command.Write != 0
+	}
+	if slices.ContainsFunc(r.pipelines, func(p pipeline) bool { return p.role == tracking && slices.ContainsFunc(p.requests, isBlockingPop) }) {
+		isExtra := func(key string) bool { return !slices.Contains(released.invalidated["sender"], key) }
+		current.invalidated["sender"] = slices.DeleteFunc(current.invalidated["sender"], isExtra)
+	}
+}
+
 // isExemptCounter reports whether a counter of INFO is not compared.
 func isExemptCounter(name string) bool {
 	return strings.HasPrefix(name, "cmdstat_info.") || strings.HasPrefix(name, "cmdstat_config|get.") // the test polls with these

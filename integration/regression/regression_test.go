@@ -66,8 +66,9 @@ func compare(t *testing.T, s *stream, node, follower pair) {
 			p.released.onAllNodes("CONFIG RESETSTAT")
 			p.current.onAllNodes("CONFIG RESETSTAT")
 		}
-		onNode := node.released.play(r)
-		check("on one node", node, node.current.play(r), onNode)
+		onNode, onCurrentNode := node.released.play(r), node.current.play(r)
+		dropInvalidationsAroundPops(r, onCurrentNode, onNode)
+		check("on one node", node, onCurrentNode, onNode)
 		got, want := follower.current.play(r), follower.released.play(r)
 		dropExtraInvalidations(got, onNode)
 		dropExtraInvalidations(want, onNode)

@@ -2,6 +2,7 @@ package session
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"github.com/larder-db/larder/engine"
@@ -39,6 +40,7 @@ type pushedKey struct {
 	kind     value.Kind
 	pusher   *session // of the last push
 	elements int64    // a lower bound on its length from the pushes of pusher alone, unless it has another type
+	ownCalls uint64   // the latest calls of pusher that change no other key
 }
 
 // pushedTo returns b.pushed if the last call has pushed to a key, and otherwise nil. b may be nil.
@@ -58,6 +60,9 @@ func (b *batch) notePush(w *write) bool {
 		p := b.pushedTo(w.db, x.key, x.wanted.Kind)
 		if p != nil {
 			p.elements -= min(x.wanted.Most, p.elements)
+			if p.ownCalls++; w.session != p.pusher || x.wanted.Moves() {
+				p.ownCalls = 0
+			}
 		}
 		return p != nil
 	}
@@ -65,10 +70,13 @@ func (b *batch) notePush(w *write) bool {
 	if kind == value.None {
 		return false
 	}
-	if p := b.pushedTo(w.db, w.args[1], kind); p != nil && p.pusher == w.session && kind == value.List { // members of a sorted set may repeat
-		added += p.elements
+	ownCalls := uint64(1)
+	if p := b.pushedTo(w.db, w.args[1], kind); p != nil && p.pusher == w.session {
+		if ownCalls += p.ownCalls; kind == value.List { // members of a sorted set may repeat
+			added += p.elements
+		}
 	}
-	b.pushed = pushedKey{db: w.db, key: append(b.pushed.key[:0], w.args[1]...), kind: kind, pusher: w.session, elements: added}
+	b.pushed = pushedKey{db: w.db, key: append(b.pushed.key[:0], w.args[1]...), kind: kind, pusher: w.session, elements: added, ownCalls: ownCalls}
 	return true
 }
 
@@ -116,15 +124,21 @@ func (s *session) findReadyKey(r *request, ls *loopShard, wanted *command.Wanted
 		return 0, false
 	}
 	s.loop.endRead()
-	if ls.open.pushedTo(r.db, keys[0], wanted.Kind) != nil && !sh.Waiters.Has(r.db, keys[0]) {
+	pushed := slices.IndexFunc(keys, func(key []byte) bool { return ls.open.pushedTo(r.db, key, wanted.Kind) != nil })
+	if pushed == 0 && !sh.Waiters.Has(r.db, keys[0]) {
 		return 0, true
 	}
 	if wanted.Kind == value.Stream {
 		hasNews, isKnown := ls.checkNews(r.db, r.args)
 		return 0, hasNews && isKnown
 	}
-	if s.unfinished() > 0 { // those calls may fill an earlier key
-		keys = keys[:1]
+	switch {
+	case pushed > 0 && ls.open.pushed.pusher == s && ls.open.pushed.ownCalls >= s.unfinished():
+		keys = keys[:pushed]
+	case s.unfinished() > 0: // those calls may fill an earlier key
+		keys, pushed = keys[:1], -1
+	default:
+		pushed = -1
 	}
 	var room [4]keyspace.Key
 	named := room[:0]
@@ -132,12 +146,13 @@ func (s *session) findReadyKey(r *request, ls *loopShard, wanted *command.Wanted
 		named = append(named, keyspace.Key{DB: r.db, Key: key})
 	}
 	_, err := sh.Engine.Keys().Holdings(named, sh.Group.Now(), false, func(all []keyspace.Holding) {
-		for index < len(all)-1 && all[index].Kind == value.None {
-			index++
+		if index = slices.IndexFunc(all, func(h keyspace.Holding) bool { return h.Kind != value.None }); index < 0 {
+			index, isReady = pushed, pushed > 0
+			return
 		}
 		isReady = all[index].Kind == wanted.Kind && int64(all[index].Len) >= wanted.Least
 	})
-	return index, isReady && err == nil && !sh.Waiters.Has(r.db, keys[index])
+	return index, isReady && err == nil && !sh.Waiters.Has(r.db, wanted.Keys[index])
 }
 
 // checkNews reports whether an XREADGROUP would return entries, create its consumer or fail, if the loop can find that out.

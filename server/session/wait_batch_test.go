@@ -19,12 +19,33 @@ func TestPopsBehindTheirPushesJoinOneBatch(t *testing.T) {
 		{"RPUSH q a b", "BLPOP q 0", "BLMPOP 0 1 q LEFT"},
 		{"RPUSH q a", "BLMOVE q done LEFT RIGHT 0"},
 		{"ZADD z 1 a", "BZPOPMIN z 0"},
+		{"RPUSH q a", "BLPOP empty q done 0"},
 	} {
 		commands := slices.Repeat(step, 10)
 		if calls := x.wantLikeSequence(reference, commands); len(calls) != len(commands) {
 			t.Errorf("%q: the batch has %d of %d calls", step, len(calls), len(commands))
 		}
 	}
+}
+
+func TestPopOfSeveralKeysPrefersTheFirstThatHasAnElement(t *testing.T) {
+	t.Parallel()
+	client := start(t, "io-threads 1").dial()
+	for _, earlier := range [][]string{
+		{"RPUSH first a", "RPUSH second b"},
+		{"RPUSH second a b", "BLMOVE second first LEFT LEFT 0"},
+	} {
+		client.Send(servertest.Pipeline(strings.Join(earlier, "\n") + "\nBLPOP first second 0\nBLPOP first second 0"))
+		for range earlier {
+			client.Reply()
+		}
+		client.Want("*2\r\n" + servertest.Bulk("first") + servertest.Bulk("a"))
+		client.Want("*2\r\n" + servertest.Bulk("second") + servertest.Bulk("b"))
+	}
+	client.Must("RPUSH first a", ":1\r\n")
+	client.Send(servertest.Pipeline("RPUSH second b\nBLPOP first second 0"))
+	client.Want(":1\r\n")
+	client.Want("*2\r\n" + servertest.Bulk("first") + servertest.Bulk("a"))
 }
 
 // race lets two clients send a request each, whose first commands join one batch.

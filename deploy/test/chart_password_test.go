@@ -75,7 +75,7 @@ func TestGeneratedSecretsAreInNoRevision(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		files, err := engine.Engine{CustomTemplateFuncs: template.FuncMap{"lookup": lookup}}.Render(chart, all)
+		files, err := engine.Engine{CustomTemplateFuncs: template.FuncMap{"lookup": lookup}}.RenderWithContext(t.Context(), chart, all)
 		if err != nil {
 			t.Fatal(err)
 		}

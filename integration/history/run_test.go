@@ -257,6 +257,9 @@ func checkFaultsDocumented(t *testing.T, c *nodes.Cluster, faults []Fault) {
 	}
 }
 
+// longDiskSize leaves a node ample room for replies. With less than 1 GB, even REDELIVER no returns the element of an unanswered pop.
+const longDiskSize = 8 * diskSize
+
 // TestLongHistory implements make jepsen. It runs one-minute rounds for LARDER_HISTORY_TIME: half on a single-shard cluster, with and
 // without leases, and half on one with moving slots and replicas. Each round adds its number to the seed, so that a failed round can be rerun alone.
 func TestLongHistory(t *testing.T) {
@@ -267,13 +270,13 @@ func TestLongHistory(t *testing.T) {
 	seed := envUint(t, "LARDER_HISTORY_SEED", uint64(time.Now().Unix()))
 	for _, setting := range [][2]string{{"one-shard", "no"}, {"follower-leases", "yes"}} {
 		t.Run(setting[0], func(t *testing.T) {
-			c := startCluster(t, nodes.Options{Count: 3, DiskSize: 4 * diskSize, Seed: seed, Damage: true,
+			c := startCluster(t, nodes.Options{Count: 3, DiskSize: longDiskSize, Seed: seed, Damage: true,
 				Directives: []string{"--follower-leases", setting[1]}})
 			runRounds(t, c, OneShard, AvailableFaults(c), seed, length/4)
 		})
 	}
 	t.Run("moves", func(t *testing.T) {
-		c := startShardedCluster(t, nodes.Options{Seed: seed, DiskSize: 4 * diskSize, Damage: true})
+		c := startShardedCluster(t, nodes.Options{Seed: seed, DiskSize: longDiskSize, Damage: true})
 		runRounds(t, c, ClusterMode, faultsWithMoves(c), seed, length/2)
 	})
 }

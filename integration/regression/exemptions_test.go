@@ -172,7 +172,7 @@ func dropExtraInvalidations(follower, node transcript) {
 	}
 }
 
-// dropInvalidationsAroundPops removes the sender's invalidations that the release does not send, if that client has pipelined a blocking pop.
+// dropInvalidationsAroundPops removes the sender's further invalidations of changed keys, if that client has pipelined a blocking pop.
 // In 0.14.0 the pop stops the pipeline. Now a later read is tracked before the earlier writes are applied, like any read behind a write.
 func dropInvalidationsAroundPops(r *round, current, released transcript) {
 	isBlockingPop := func(q request) bool {
@@ -180,7 +180,10 @@ func dropInvalidationsAroundPops(r *round, current, released transcript) {
 		return desc != nil && desc.Flags&command.Blocking != 0 && desc.Flags&command.Write != 0
 	}
 	if slices.ContainsFunc(r.pipelines, func(p pipeline) bool { return p.role == tracking && slices.ContainsFunc(p.requests, isBlockingPop) }) {
-		isExtra := func(key string) bool { return !slices.Contains(released.invalidated["sender"], key) }
+		isExtra := func(key string) bool {
+			hasChanged := slices.Contains(released.invalidated["broadcast"], key)
+			return hasChanged && !slices.Contains(released.invalidated["sender"], key)
+		}
 		current.invalidated["sender"] = slices.DeleteFunc(current.invalidated["sender"], isExtra)
 	}
 }

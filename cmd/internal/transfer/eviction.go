@@ -17,12 +17,16 @@ const (
 	noEviction = "noeviction"
 	// expiryMargin covers the delay of a query, and the difference between the clocks of the importer and the target.
 	expiryMargin = time.Minute
+	// A Larder database counts about bytesPerKey beside the data of a key, and evicts above evictionStart of its limit.
+	bytesPerKey   = 30
+	evictionStart = 0.98
 )
 
 // evictionSettings are those of one database of the target.
 type evictionSettings struct {
 	policy   string // empty if the target does not tell
 	maxBytes int64  // not positive if the database has no limit of its own
+	bytes    int64  // the part of its data that counts towards maxBytes
 }
 
 func (t *Target) evictionSettings(db int) evictionSettings {
@@ -36,7 +40,7 @@ func (t *Target) evictionSettings(db int) evictionSettings {
 		return evictionSettings{policy: infoField(string(r.text), "maxmemory_policy")}
 	}
 	policy, _, _ = strings.Cut(policy, ",")
-	return evictionSettings{policy, numberAfter(stats, "max_bytes=")}
+	return evictionSettings{policy, numberAfter(stats, "max_bytes="), numberAfter(stats, ",bytes=")}
 }
 
 // evictionRemedy returns the advice for a database that must not evict.
@@ -52,12 +56,13 @@ func (m *importer) checkEvictions() error {
 			continue
 		}
 		missing, size, err := m.countMissing(db)
+		size = max(size, settings.bytes)
 		var loss string
 		switch {
 		case err != nil:
 			return err
-		case settings.maxBytes > 0 && size > settings.maxBytes: // eviction may not have begun yet
-			loss = fmt.Sprintf("evicts keys, because the file has about %d bytes for it, and its limit is %d", size, settings.maxBytes)
+		case settings.maxBytes > 0 && float64(size) > evictionStart*float64(settings.maxBytes): // eviction may not have begun yet
+			loss = fmt.Sprintf("evicts keys, because it needs about %d bytes, and its limit is %d", size, settings.maxBytes)
 		case missing > 0:
 			loss = fmt.Sprintf("has evicted %d of the file's keys, unless clients have deleted them", missing)
 		default:
@@ -68,8 +73,8 @@ func (m *importer) checkEvictions() error {
 	return nil
 }
 
-// countMissing returns how many of the file's keys a database lacks, and the approximate size of all. It ignores keys
-// that may have expired.
+// countMissing returns how many of the file's keys a database lacks, and the approximate size of all before compression.
+// It ignores keys that may have expired.
 func (m *importer) countMissing(db int) (missing, size int64, err error) {
 	var absent atomic.Int64
 	m.target.onReply = func(_ []byte, r reply, refused ServerError, _ bool) {
@@ -77,25 +82,24 @@ func (m *importer) countMissing(db int) (missing, size int64, err error) {
 			absent.Add(1)
 		}
 	}
-	var payload []byte
 	var isIgnored bool // the current key
 	_, err = m.source.forEachItem(func(f *rdb.File, it *rdb.Item) error {
 		m.reportProgress("checking for evicted keys", f.Offset())
 		if it.Key == nil || it.Foreign != "" || it.DB != db {
 			return m.ctx.Err()
 		}
-		if !it.Further {
-			isIgnored = mayBeGoneBy(it, m.now()+expiryMargin.Milliseconds())
+		o, err := it.Part.Object()
+		if !it.Further { // an empty collection fails to decode, and one with deadlines may become empty
+			isIgnored = err != nil || o.Timed != nil || it.Expire != 0 && it.Expire <= m.now()+expiryMargin.Milliseconds()
 		}
 		if isIgnored {
 			return nil
 		}
-		payload = it.Part.AppendDump(payload[:0])
-		size += int64(len(payload))
+		size += int64(dataSize(o))
 		if it.Further {
 			return nil
 		}
-		size += int64(len(it.Key))
+		size += int64(len(it.Key)) + bytesPerKey
 		return m.target.Send(db, []byte("EXISTS"), it.Key)
 	})
 	if err == nil {
@@ -104,11 +108,29 @@ func (m *importer) countMissing(db int) (missing, size int64, err error) {
 	return absent.Load(), size, err
 }
 
-// mayBeGoneBy reports whether a key may be absent at a Unix time in milliseconds without having been evicted.
-func mayBeGoneBy(it *rdb.Item, at int64) bool {
-	if it.Expire != 0 && it.Expire <= at {
-		return true
+// dataSize returns the number of bytes in a value's strings and scores.
+func dataSize(o rdb.Object) int {
+	const scoreSize = 8
+	n := len(o.String)
+	switch {
+	case o.Elements != nil:
+		for e := range o.Elements {
+			n += len(e)
+		}
+	case o.Fields != nil:
+		for name, v := range o.Fields {
+			n += len(name) + len(v)
+		}
+	case o.Scores != nil:
+		for member := range o.Scores {
+			n += len(member) + scoreSize
+		}
+	case o.Stream != nil:
+		for _, fields := range o.Stream.Entries {
+			for _, f := range fields {
+				n += len(f)
+			}
+		}
 	}
-	o, err := it.Part.Object()
-	return err != nil || o.Timed != nil // it is empty, or its elements expire
+	return n
 }

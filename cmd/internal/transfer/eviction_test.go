@@ -35,7 +35,10 @@ func TestFileImportReportsEvictions(t *testing.T) {
 	s.Do("DB.CONFIG", 1, "POLICY", "allkeys-lru", "MAXBYTES", "100mb")
 	s.Do("DB.CONFIG", 2, "POLICY", "allkeys-lru", "MAXBYTES", "3mb")
 	check(Import{To: s.Addr(), Databases: mustMap(t, "0:1")}, "")
-	check(Import{To: s.Addr(), Databases: mustMap(t, "0:2")}, "DB.CONFIG 2 POLICY noeviction")
+	// The sizes show this, whether or not the eviction has begun. The file's values are compressed.
+	check(Import{To: s.Addr(), Databases: mustMap(t, "0:2")}, "its limit is 3145728: to keep them, run DB.CONFIG 2 POLICY noeviction")
+	s.Do("DB.CONFIG", 3, "POLICY", "allkeys-lru", "MAXBYTES", 4_050_000) // eviction begins below the limit
+	check(Import{To: s.Addr(), Databases: mustMap(t, "0:3")}, "its limit is 4050000")
 
 	to, do := startRedis(t) // it has a node's limit, and evicts before it replies
 	do("CONFIG SET maxmemory 4mb maxmemory-policy allkeys-lru")

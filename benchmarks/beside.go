@@ -30,7 +30,6 @@ const (
 type besideOptions struct {
 	events, baseline, directives string
 	nodes, keys, rate, rounds    int
-	plot                         string
 	window                       time.Duration
 	tls, withPeer                bool
 }
@@ -39,7 +38,6 @@ func (o *besideOptions) register() {
 	flag.StringVar(&o.events, "beside-events", "", "beside: comma-separated events, of "+strings.Join(besideEventNames(), ", ")+"; default: all")
 	flag.StringVar(&o.baseline, "beside-baseline", "", "beside: another Larder binary to compare with, such as the last release")
 	flag.StringVar(&o.directives, "beside-directives", "", "beside: further arguments for Larder, such as '--maxdisk 400mb'")
-	flag.StringVar(&o.plot, "beside-plot", "", "beside: SVG file to which a plot of the latencies is written")
 	flag.IntVar(&o.nodes, "beside-nodes", 0, "beside: 1 node, which is the default, or 3 with the application on all and the other client on a follower")
 	flag.IntVar(&o.keys, "beside-keys", 0, "beside: number of keys, with which the memory and the events are scaled; default 1000000, or 50000 with -quick")
 	flag.IntVar(&o.rate, "beside-rate", 0, "beside: requests per second of the application; default 5000")
@@ -124,10 +122,7 @@ func (b *bench) beside() error {
 			}
 		}
 	}
-	if o.plot == "" {
-		return nil
-	}
-	return os.WriteFile(o.plot, b.report.Beside.plot(), 0o644)
+	return nil
 }
 
 func (r *besideRun) runEvents() error {

@@ -38,16 +38,3 @@ func TestCommandListNumbersAllArguments(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
-
-func TestBesidePlotShowsTheMedianAndTheRange(t *testing.T) {
-	var r besideReport
-	for _, ms := range []float64{100, 1, 10} {
-		r.add("scan", "a<b", besideSample{applicationResult: applicationResult{HotGet: latencySummary{P99: ms}}})
-	}
-	got := string(r.plot())
-	for _, want := range []string{`d="M200.0 76.0H360.0"`, `cx="280.0"`, "a&lt;b"} {
-		if !strings.Contains(got, want) {
-			t.Errorf("the plot lacks %s:\n%s", want, got)
-		}
-	}
-}

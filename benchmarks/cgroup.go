@@ -62,19 +62,6 @@ func (g *controlGroup) set(file, value string) error {
 	return os.WriteFile(path.Join(g.dir, file), []byte(value), 0)
 }
 
-// limitCPUs sets the quota of a group of the cpu controller, in cores. 0 lifts it.
-func (g *controlGroup) limitCPUs(cpus float64) error {
-	const periodMicros = 100_000 // the default
-	file, quota := "cpu.cfs_quota_us", "-1"
-	if g.v2 {
-		file, quota = "cpu.max", "max"
-	}
-	if cpus > 0 {
-		quota = strconv.Itoa(int(cpus * periodMicros))
-	}
-	return g.set(file, quota)
-}
-
 // newMemoryCgroup creates a group that limits memory, including the page cache, and does not swap. The caller removes it.
 func newMemoryCgroup(limitMB int) (*controlGroup, error) {
 	g, err := newCgroup("memory", "memory")
@@ -90,31 +77,6 @@ func newMemoryCgroup(limitMB int) (*controlGroup, error) {
 	}
 	_ = g.set(swapFile, "0") // kernels without swap lack the file
 	return g, nil
-}
-
-// newWriteCgroup creates a group that limits the writes to a block device, which is given as "major:minor". The caller removes it.
-func newWriteCgroup(device string, writesPerSecond, bytesPerSecond int) (*controlGroup, error) {
-	g, err := newCgroup("blkio", "io")
-	if err != nil {
-		return nil, err
-	}
-	for file, value := range writeLimits(g.v2, device, writesPerSecond, bytesPerSecond) {
-		if err := g.set(file, value); err != nil {
-			return nil, errors.Join(err, g.remove())
-		}
-	}
-	return g, nil
-}
-
-// writeLimits returns the contents of the files that limit the writes to a device.
-func writeLimits(v2 bool, device string, writesPerSecond, bytesPerSecond int) map[string]string {
-	if v2 {
-		return map[string]string{"io.max": fmt.Sprintf("%s wiops=%d wbps=%d", device, writesPerSecond, bytesPerSecond)}
-	}
-	return map[string]string{
-		"blkio.throttle.write_iops_device": fmt.Sprint(device, " ", writesPerSecond),
-		"blkio.throttle.write_bps_device":  fmt.Sprint(device, " ", bytesPerSecond),
-	}
 }
 
 // wrap returns a command line that joins the group and then executes args, so that all memory of the process is charged to the group.

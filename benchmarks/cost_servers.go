@@ -11,6 +11,8 @@ import (
 // The default ports of a node, relative to its client port. With cluster-expect, nodes on one host cannot set their cluster ports.
 const adminPortOffset, clusterPortOffset = 1000, 10000
 
+const costKeys = 30_000
+
 // startShardedCluster starts the nodes of an empty Larder cluster together, so that no replica has to move. It returns the leader
 // and the keys of each shard.
 func (b *bench) startShardedCluster(c *cluster, shape clusterShape) ([]clientGroup, error) {
@@ -65,7 +67,7 @@ func (b *bench) startValkeyCluster(c *cluster, shape clusterShape) (shards []cli
 	primaries := c.nodes[:shape.shards]
 	for i, s := range primaries {
 		slots := slotRange{slotCount * i / shape.shards, slotCount*(i+1)/shape.shards - 1}
-		shards = append(shards, clientGroup{s, keysIn([]slotRange{slots}, growthKeys/shape.shards, keyOf)})
+		shards = append(shards, clientGroup{s, keysIn([]slotRange{slots}, costKeys/shape.shards, keyOf)})
 		if _, err := b.call(s, "CLUSTER", "ADDSLOTSRANGE", strconv.Itoa(slots.From), strconv.Itoa(slots.To)); err != nil {
 			return nil, err
 		}
@@ -96,5 +98,39 @@ func (b *bench) startValkeyCluster(c *cluster, shape clusterShape) (shards []cli
 			}
 		}
 		return true, nil
+	})
+}
+
+// clientGroup describes the clients of one node, and the keys that they use.
+type clientGroup struct {
+	node *server
+	keys []int
+}
+
+// directGroups returns clients that send each key to its shard's leader, as cluster clients do.
+func (c *cluster) directGroups() (groups []clientGroup, err error) {
+	status, err := c.status()
+	for _, sh := range status.Shards {
+		leader, err := c.leaderOf(sh.ID)
+		if err != nil {
+			return nil, err
+		}
+		groups = append(groups, clientGroup{leader, keysIn(sh.Slots, costKeys/len(status.Shards), keyOf)})
+	}
+	return groups, err
+}
+
+// awaitBalance waits until no replica moves, and no node leads two shards.
+func (c *cluster) awaitBalance() error {
+	return c.b.poll(clusterTimeout, 200*time.Millisecond, func() (bool, error) {
+		if _, err := c.command([]string{"wait", "--addr", "ADDR", "--settled", "--timeout", clusterTimeout.String()}); err != nil {
+			return false, err
+		}
+		status, err := c.status()
+		leaders := map[string]bool{"": true}
+		for _, sh := range status.Shards {
+			leaders[sh.Leader] = true
+		}
+		return len(leaders) == len(status.Shards)+1, err
 	})
 }

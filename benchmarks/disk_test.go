@@ -62,17 +62,6 @@ func TestCgroupParentHasMemoryController(t *testing.T) {
 	}
 }
 
-func TestWriteLimitsOfBothCgroupVersions(t *testing.T) {
-	for v2, want := range map[bool]string{
-		false: "map[blkio.throttle.write_bps_device:7:1 125 blkio.throttle.write_iops_device:7:1 3]",
-		true:  "map[io.max:7:1 wiops=3 wbps=125]",
-	} {
-		if got := fmt.Sprint(writeLimits(v2, "7:1", 3, 125)); got != want {
-			t.Errorf("v2 %t: got %s, want %s", v2, got, want)
-		}
-	}
-}
-
 func TestIOPSLimitsOfBothCgroupVersions(t *testing.T) {
 	for _, c := range []struct {
 		v2    bool

@@ -30,14 +30,6 @@ func (b *bench) fill(s *server, n int, key func(int) []byte, size int) error {
 	}, size, func(reply []byte) bool { return bytes.HasPrefix(reply, []byte("+OK")) })
 }
 
-// readAll gets n keys, each of which must have a value of this size.
-func (b *bench) readAll(s *server, n int, key func(int) []byte, size int) error {
-	head := fmt.Appendf(nil, "$%d\r\n", size)
-	return b.runPipelined(s, n, func(out []byte, _ *rand.Rand, _ []byte, i int) []byte {
-		return appendCommand(out, []byte("GET"), key(i))
-	}, size, func(reply []byte) bool { return bytes.HasPrefix(reply, head) })
-}
-
 func randomize(rng *rand.Rand, value []byte) {
 	for i := 0; i+8 <= len(value); i += 8 {
 		binary.LittleEndian.PutUint64(value[i:], rng.Uint64())

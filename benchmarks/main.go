@@ -8,9 +8,7 @@
 //	peers         the workloads of applications in memory, beside Valkey 9.1
 //	writes        its unpipelined SETs on three nodes (peers.go)
 //	memory        the memory per key and member, beside the installed redis-server
-//	standby       the lag of a standby
 //	failover      the pause after a leader's failure (cluster_failover.go)
-//	rollout       a rolling restart
 //
 // These run only if -only names them:
 //
@@ -20,26 +18,18 @@
 //	steady        a full cache at a fixed request rate
 //	scale         one large node, beside Kvrocks
 //	bulk          backups and new replicas
-//	reshard       slot migrations, beside Kvrocks and Valkey
-//	growth        several shards with plain clients
-//	balance       how auto-balance reacts to changes
-//	transfer      the reads of a new leader (rollout.go)
 //	queues        the jobs that job frameworks lose or repeat in failovers
 //	search        FT.SEARCH
-//	invalidation  larder invalidate, beside PostgreSQL
 //	profile       CPU profiles of the workloads of peers
 //
 // These also need root:
 //
 //	zones         an ordinary load in three zones
 //	shared        an application with one connection there
-//	idle-shards   shards without clients there (zones_shards.go)
-//	slowdisk      a throttled device and slow syncs
 //	netdisk       cold keys on a disk with latency
-//	fleet         thousands of TLS clients under CPU quotas
 //
 // Loads come from two generators: open_loop.go sends on a schedule, whatever the replies, and each client of closed_loop.go waits for its
-// replies. The overloads of fleet and netdisk model connection pools, whose queues and timeouts are their subject.
+// replies. The overload of netdisk models a connection pool, whose queues and timeouts are its subject.
 //
 // One server is measured at a time, after the others have become idle. All traffic is on the loopback interface or between private
 // network namespaces, the run has a time limit, and every process that it starts is stopped.
@@ -79,20 +69,16 @@ type bench struct {
 	commandOptions commandOptions
 	costOptions    costOptions
 	diskOptions    diskOptions
-	fleetOptions   fleetOptions
 	scaleOptions   scaleOptions
 	searchOptions  searchOptions
 	steadyOptions  steadyOptions
 	zonesOptions   zonesOptions
 	sharedOptions  sharedOptions
 
-	slowDiskOptions slowDiskOptions
-	netDiskOptions  netDiskOptions
-	reshardOptions  reshardOptions
-	queuesOptions   queuesOptions
-	balanceOptions  balanceOptions
-	writesBaseline  string // path of a second binary, or ""
-	profileDir      string
+	netDiskOptions netDiskOptions
+	queuesOptions  queuesOptions
+	writesBaseline string // path of a second binary, or ""
+	profileDir     string
 }
 
 // sizes are the data sizes and durations of the benchmarks.
@@ -123,32 +109,22 @@ var measurements = []measurement{
 	{"commands", (*bench).everyCommand},
 	{"cost", (*bench).cost},
 	{"memory", (*bench).memory},
-	{"standby", (*bench).standby},
 	{"writes", (*bench).replicatedWrites},
 	{"failover", (*bench).failover},
 	{"queues", (*bench).queues},
-	{"rollout", (*bench).rollout},
-	{"transfer", (*bench).readsAfterTransfer},
-	{"invalidation", (*bench).invalidation},
 	{"search", (*bench).search},
 	{"beside", (*bench).beside},
 	{"bulk", (*bench).bulk},
-	{"reshard", (*bench).reshard},
-	{"growth", (*bench).growth},
-	{"balance", (*bench).balance},
 	{"scale", (*bench).largeNode},
-	{"slowdisk", (*bench).slowDisk},
 	{"netdisk", (*bench).netDisk},
 	{"steady", (*bench).steady},
-	{"fleet", (*bench).fleet},
 	{"zones", (*bench).zones},
-	{"idle-shards", (*bench).idleShards},
 	{"shared", (*bench).shared},
 	{"profile", (*bench).profile},
 }
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"commands", "cost", "queues", "transfer", "invalidation", "search", "beside", "bulk", "reshard", "growth", "balance", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "idle-shards", "shared", "profile"}
+var longMeasurements = []string{"commands", "cost", "queues", "search", "beside", "bulk", "scale", "netdisk", "steady", "zones", "shared", "profile"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -178,7 +154,7 @@ func runBenchmarks() error {
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for balance, beside, bulk, cost, fleet, netdisk, scale, shared, slowdisk, steady and zones, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for beside, bulk, cost, netdisk, scale, shared, steady and zones, or 1 with -quick")
 	quick := flag.Bool("quick", false, "run one round with small sizes, as a smoke test")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file to write the results to, as JSON")
@@ -201,16 +177,10 @@ func runBenchmarks() error {
 	steady.register()
 	var bulk bulkOptions
 	bulk.register()
-	var reshard reshardOptions
-	reshard.register()
-	var slowDisk slowDiskOptions
-	slowDisk.register()
 	var netDisk netDiskOptions
 	netDisk.register()
 	var scale scaleOptions
 	scale.register()
-	var fleet fleetOptions
-	fleet.register()
 	var zones zonesOptions
 	zones.register()
 	var shared sharedOptions
@@ -219,10 +189,8 @@ func runBenchmarks() error {
 	queues.register()
 	var beside besideOptions
 	beside.register()
-	var balance balanceOptions
-	balance.register()
 	flag.Parse()
-	if err := errors.Join(shared.complete(*quick), fleet.complete(*quick, *rounds), scale.complete(*quick), bulk.complete(*quick, *rounds), steady.complete(*quick, *rounds),
+	if err := errors.Join(shared.complete(*quick), scale.complete(*quick), bulk.complete(*quick, *rounds), steady.complete(*quick, *rounds),
 		search.complete(*quick), peers.complete(*quick), cost.complete(*quick), disk.complete(*quick, *rounds), zones.complete(*quick), queues.complete(*quick),
 		beside.complete(*quick, *rounds)); err != nil {
 		return err
@@ -237,16 +205,15 @@ func runBenchmarks() error {
 	defer cancel()
 
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, writesBaseline: *writesBaseline, profileDir: *profileDir, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
-	b.costOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions, b.zonesOptions, b.sharedOptions = cost, bulk, scale, fleet, zones, shared
-	b.slowDiskOptions, b.netDiskOptions, b.reshardOptions = slowDisk.complete(*quick), netDisk.complete(*quick), reshard.complete(*quick)
-	b.queuesOptions, b.besideOptions, b.balanceOptions, b.commandOptions = queues, beside, balance.complete(*quick), commands
+	b.costOptions, b.bulkOptions, b.scaleOptions, b.zonesOptions, b.sharedOptions = cost, bulk, scale, zones, shared
+	b.netDiskOptions, b.queuesOptions, b.besideOptions, b.commandOptions = netDisk.complete(*quick), queues, beside, commands
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}
 	if *rounds > 0 {
 		b.rounds = *rounds
 	}
-	if slices.Contains([]string{"balance", "beside", "bulk", "cost", "fleet", "netdisk", "scale", "shared", "slowdisk", "steady", "zones"}, *only) {
+	if slices.Contains([]string{"beside", "bulk", "cost", "netdisk", "scale", "shared", "steady", "zones"}, *only) {
 		b.rounds = disk.rounds
 	}
 	chosen, err := choose(*only)

@@ -136,3 +136,15 @@ func (d *netDisk) close() error {
 	}
 	return errors.Join(append(errs, d.profiles.Close(), d.server.Wait())...)
 }
+
+// runTool runs a program, and returns its output. It ignores the end of the benchmark, after which devices must still be released.
+func runTool(name string, args ...string) (string, error) {
+	var stderr strings.Builder
+	cmd := exec.Command(name, args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", name, err, stderr.String())
+	}
+	return strings.TrimSpace(string(out)), nil
+}

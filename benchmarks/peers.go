@@ -42,7 +42,7 @@ type peerOptions struct {
 
 func (o *peerOptions) register() {
 	flag.StringVar(&o.redis, "redis8", "", "peers: the server binary of Redis 8.8, as a further peer; without Valkey, the default is $LARDER_REDIS8, or redis-server in $PATH")
-	flag.StringVar(&o.valkey, "valkey", "", "peers, beside, commands, cost, fleet, zones: the server binary of Valkey 9.1; default: $LARDER_VALKEY")
+	flag.StringVar(&o.valkey, "valkey", "", "peers, beside, commands, cost, shared, zones: the server binary of Valkey 9.1; default: $LARDER_VALKEY")
 	flag.StringVar(&o.baseline, "peers-baseline", "", "peers: another Larder binary to compare with, such as the last release")
 	flag.StringVar(&o.cores, "peers-cores", coresShared, "peers: shared, pinned (one node on one core, the load on another), or shared,pinned")
 	flag.StringVar(&o.match, "peers-match", "", "peers: run only the workloads whose name contains this text, or equals it after a leading =, or that send this command in upper case; separate several by |")
@@ -284,4 +284,9 @@ func pinSelf(list string) error {
 		return fmt.Errorf("taskset: %w: %s", err, output)
 	}
 	return nil
+}
+
+// findValkey returns the path of Valkey's server.
+func (b *bench) findValkey() (string, error) {
+	return exec.LookPath(cmp.Or(b.peerOptions.valkey, os.Getenv("LARDER_VALKEY"), "valkey-server"))
 }

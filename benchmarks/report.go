@@ -65,12 +65,7 @@ func (r *report) value(work, unit string, larder, redis, limit float64) {
 	r.addWithVerdict(row{Work: work, Unit: unit, Larder: larder, Redis: redis, Ratio: larder, Bound: limit, AtMost: true})
 }
 
-// atLeast adds a row with an absolute lower bound.
-func (r *report) atLeast(work, unit string, larder, bound float64) {
-	r.addWithVerdict(row{Work: work, Unit: unit, Larder: larder, Ratio: larder, Bound: bound})
-}
-
-// atLeastOfRounds is like atLeast for the median of several rounds. The row also shows their range.
+// atLeastOfRounds adds a row with a lower bound for the median of several rounds. The row also shows their range.
 func (r *report) atLeastOfRounds(work string, larder []float64, bound float64) {
 	r.addWithVerdict(row{Work: work, Larder: median(larder), Ratio: median(larder), Bound: bound, LarderRounds: larder})
 }

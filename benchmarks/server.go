@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 )
 
@@ -301,19 +300,6 @@ func totalCPUTime(servers []*server) (total time.Duration, err error) {
 		total += t
 	}
 	return total, nil
-}
-
-// stop shuts the server down with SIGTERM.
-func (s *server) stop() error {
-	if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		return err
-	}
-	select {
-	case <-s.exited:
-		return nil
-	case <-time.After(time.Minute):
-		return fmt.Errorf("%s does not stop", s.name)
-	}
 }
 
 // info returns an integer field of INFO.

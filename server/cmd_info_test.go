@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -170,4 +171,22 @@ func TestExpiredKeysAreCounted(t *testing.T) {
 	c.Must("SET a 1 PX 1", "+OK\r\n")
 	servertest.Eventually(t, "the key is gone", func() bool { return c.Do("GET", "a") == "$-1\r\n" })
 	servertest.Eventually(t, "the expiry is counted", func() bool { return expired() == "2" })
+}
+
+func TestKeysThatWritesExpireAreCounted(t *testing.T) {
+	t.Parallel()
+	c := start(t, "enable-debug-command yes").dial()
+	c.Must("DEBUG SET-ACTIVE-EXPIRE 0", "+OK\r\n")
+	c.Must("SELECT 1", "+OK\r\n")
+	for i, write := range []string{"INCR %s", "SET %s v", "DEL %s", "RPUSH %s v", "EVAL return(redis.call('INCR',KEYS[1])) 1 %s"} {
+		key := fmt.Sprint("key", i)
+		c.Must("SET "+key+" 1 PX 1", "+OK\r\n")
+		c.Must("SET later 1 PX 2", "+OK\r\n")
+		servertest.Eventually(t, "the keys have expired", func() bool { return c.Do("KEYS", "later") == "*0\r\n" })
+		c.Must("CONFIG RESETSTAT", "+OK\r\n")
+		c.Do(strings.Fields(fmt.Sprintf(write, key))...)
+		if total, inDB := infoOf(c, "expired_keys"), databaseStat(c, 1, "expired_keys"); total != 1 || inDB != 1 {
+			t.Errorf("after %q, expired_keys is %d, and %d in its database; want 1", write, total, inDB)
+		}
+	}
 }

@@ -60,6 +60,7 @@ type Listener interface {
 type hub struct {
 	subscribers   atomic.Pointer[subscriberSet]
 	expiredFields atomic.Int64 // see ExpiredFieldCount
+	countExpiry   func(db int) // see CountExpiries; guarded by Keyspace.mu
 }
 
 // subscriberSet is an immutable set of observers and listeners. The empty set is nil.

@@ -19,6 +19,9 @@ type Observer interface {
 // snapshot.
 type ReplacementObserver interface{ Replaced() }
 
+// EmptyFlushObserver is an Observer that is also notified of a FLUSHDB or FLUSHALL that has found nothing to remove.
+type EmptyFlushObserver interface{ FlushedNothing() }
+
 // SlotObserver is an Observer that is notified before the shard gives up slots. Other observers instead get a call of
 // Flushing in which only the keys of those slots appear to exist.
 type SlotObserver interface {
@@ -127,9 +130,16 @@ func (a *subscriberSet) notifyTouched(db int, key []byte) {
 	}
 }
 
+// CountExpiries has count called for each expired key that is removed, except by a redo. nil ends that. The caller holds the
+// lock for a log entry.
+func (ks *Keyspace) CountExpiries(count func(db int)) { ks.hub.countExpiry = count }
+
 // notifyExpired notifies exports, observers and listeners that an expired key was removed.
 func (tx *Tx) notifyExpired(db int, key []byte) {
 	tx.keyChanged(db, key)
+	if count := tx.ks.hub.countExpiry; count != nil && !tx.ks.undo.redoing {
+		count(db)
+	}
 	if a := tx.notify.subscribers; a != nil {
 		for _, o := range a.observers {
 			o.Reaped(db, key)
@@ -150,6 +160,19 @@ func (tx *Tx) beforeFlush(db int) {
 	if a := tx.notify.subscribers; a != nil {
 		for _, o := range a.observers {
 			o.Flushing(db, tx.inspectKey)
+		}
+	}
+}
+
+// notifyEmptyFlush notifies each EmptyFlushObserver.
+func (tx *Tx) notifyEmptyFlush() {
+	a := tx.notify.subscribers
+	if a == nil {
+		return
+	}
+	for _, o := range a.observers {
+		if f, ok := o.(EmptyFlushObserver); ok {
+			f.FlushedNothing()
 		}
 	}
 }

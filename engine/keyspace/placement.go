@@ -251,8 +251,12 @@ func (tx *Tx) FlushAll() {
 	for _, k := range tx.ks.mu.placements.sortedKeys() { // first, so that Flush does not relocate any
 		tx.abandonDisplaced(k)
 	}
+	hadData := false
 	for db := range Databases {
-		tx.Flush(db)
+		hadData = tx.flush(db) || hadData
+	}
+	if !hadData {
+		tx.notifyEmptyFlush()
 	}
 }
 

@@ -256,7 +256,7 @@ func (d *deployment) play(r *round) transcript {
 // prepare creates the keys of a round, and discards the notifications of that.
 func (d *deployment) prepare(r *round) {
 	d.setEvents(r.notifiesMisses)
-	d.control.mustRunLines("SET " + barrierPrefix + " 1") // a flush of nothing would leave the last round's keys tracked
+	d.control.mustRunLines("SET " + barrierPrefix + " 1") // in 0.14.0, a flush of nothing would leave the last round's keys tracked
 	d.control.mustRun(append([][]string{{"FLUSHALL"}, {"FUNCTION", "LOAD", "REPLACE", paths.ExampleLibrary}}, r.value.Setup...)...)
 	if r.expiredKey != "" {
 		d.control.mustRunLines("PEXPIRE " + r.expiredKey + " 1")

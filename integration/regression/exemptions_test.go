@@ -141,7 +141,7 @@ func withMissesLast(events []string) (ordered []string) {
 
 // withExpiriesLate moves each event of an expiry behind those of other keys, up to the next event of its own key. A read has an
 // expired key deleted if it runs alone. If it joins the batch of an earlier write, which depends on timing, it leaves that to the next command.
-// So does a read on the loop that fails at an earlier key. expired_keys omits the keys that a write deletes, so it is not compared.
+// So does a read on the loop that fails at an earlier key. In 0.14.0, expired_keys omits the keys that a write deletes, so it is not compared.
 func withExpiriesLate(events []string) (ordered []string) {
 	var expiries []string
 	for _, event := range events {

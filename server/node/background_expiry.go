@@ -210,22 +210,24 @@ func (sh *Shard) expiredKeysPerEntry() int {
 
 // proposeExpiry deletes expired keys through the log and waits until the entry is applied. row is the descriptor of
 // ExpireCommand. It overwrites b.
-func (sh *Shard) proposeExpiry(ctx context.Context, b *engine.Batch, desc *command.Command, keys []keyspace.Key) (err error) {
-	removed := local.RemovedKeyCounter{ByDatabase: &sh.Node.ExpiredIn, Databases: make([]int, 0, len(keys))}
+func (sh *Shard) proposeExpiry(ctx context.Context, b *engine.Batch, desc *command.Command, keys []keyspace.Key) error {
 	size := 0
 	for _, k := range keys {
 		size += len(k.Key) + len(ExpireCommand) + expireCallOverhead
 	}
 	b.Reset(0) // the log may still use the last entry
-	b.Replies = &removed
+	b.Replies = new(local.RemovedKeyCounter)
 	b.Grow(size)
 	args := [][]byte{[]byte(ExpireCommand), nil}
 	for _, k := range keys {
 		args[1] = k.Key
 		b.AddWrite(desc, k.DB, args)
-		removed.Databases = append(removed.Databases, k.DB)
 	}
-	err = sh.core.ProposeInBackground(ctx, b)
-	sh.Node.Expired.Add(removed.Keys)
-	return err
+	return sh.core.ProposeInBackground(ctx, b)
+}
+
+// countExpiry implements engine.Options.CountExpiry.
+func (n *Node) countExpiry(db int) {
+	n.Expired.Add(1)
+	n.ExpiredIn[db].Add(1)
 }

@@ -82,7 +82,7 @@ type Node struct {
 	Moving      atomic.Bool  // slots or replicas are moving between nodes, so background work slows down
 	WriteDelays WriteDelays
 	Expiry      expiry
-	Expired     atomic.Int64 // number of keys deleted by active expiry
+	Expired     atomic.Int64 // number of expired keys that this node has deleted as a leader
 
 	ExpiredIn, EvictedIn local.RemovedKeys
 

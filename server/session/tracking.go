@@ -95,6 +95,9 @@ func (x *shardTracker) Reaped(db int, key []byte) { x.table.Invalidate(x.shard.I
 // Flushing implements keyspace.Observer.
 func (x *shardTracker) Flushing(int, keyspace.Look) { x.table.InvalidateAll() }
 
+// FlushedNothing implements keyspace.EmptyFlushObserver. No key has changed, but clients expect the invalidation that Redis sends.
+func (x *shardTracker) FlushedNothing() { x.table.InvalidateAll() }
+
 // Swapping implements keyspace.Observer.
 func (x *shardTracker) Swapping(int, int, keyspace.Look) { x.table.InvalidateAll() }
 

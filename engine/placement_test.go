@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
@@ -209,5 +211,27 @@ func TestRenameSeesPostponedDeletions(t *testing.T) {
 		if got, want := s.Behind(), i == 0; got != want {
 			t.Errorf("after %q, Behind() = %v, want %v", words, got, want)
 		}
+	}
+}
+
+// MOVE leaves the nodes of a large collection in its former database.
+func TestEachInReadsCollectionsFromOtherDatabases(t *testing.T) {
+	e := openTest(t, vfs.NewMem())
+	defer e.close()
+	want := strings.Repeat("x", 64<<10)
+	e.do("HSET", "moved", "field", want)
+	e.want(":1", "MOVE", "moved", "1")
+	if !e.Keys().AnyDisplaced() {
+		t.Fatal("MOVE has copied the nodes")
+	}
+	var got string
+	err := e.Keys().EachIn(keyspace.DatabasesOf(1), func(tx *keyspace.Tx, db int, key []byte, _ keyspace.Entry) error {
+		for _, value := range tx.Hash(db, key).All() {
+			got += string(value)
+		}
+		return nil
+	})
+	if err != nil || got != want {
+		t.Errorf("got a value of %d bytes and the error %v, want %d bytes", len(got), err, len(want))
 	}
 }

@@ -91,6 +91,20 @@ func (ks *Keyspace) setPlacementLocked(keys *front.Space, slot uint16, key []byt
 	ks.setPlacementsLocked(next)
 }
 
+// nodeSpacesOf returns the namespaces that hold the nodes of the keys in some namespaces, each once.
+func (t placements) nodeSpacesOf(keys []*front.Space) (nodes []*front.Space) {
+	isWanted := map[uint32]bool{}
+	for _, sp := range keys {
+		nodes, isWanted[sp.Number] = append(nodes, sp.Nodes), true
+	}
+	for k, p := range t {
+		if isWanted[k.space] && !slices.Contains(nodes, p.nodes) {
+			nodes = append(nodes, p.nodes)
+		}
+	}
+	return nodes
+}
+
 // slotBits has a bit for each slot.
 type slotBits [front.Slots / 64]uint64
 

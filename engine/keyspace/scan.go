@@ -628,7 +628,7 @@ func (ks *Keyspace) Each(visit func(tx *Tx, db int, key []byte, e Entry) error) 
 	return ks.EachIn(AllDatabases(), visit)
 }
 
-// EachIn is Each for some databases. It reads nothing of the others.
+// EachIn is Each for some databases. It reads no keys of the others.
 func (ks *Keyspace) EachIn(databases DatabaseSet, visit func(tx *Tx, db int, key []byte, e Entry) error) error {
 	return ks.each(0, databases, nil, visit)
 }
@@ -651,9 +651,9 @@ func (ks *Keyspace) each(first int, databases DatabaseSet, begin func(), visit f
 	slices.SortFunc(sorted, func(a, b *front.Space) int { return int(a.Number) - int(b.Number) })
 	v, err := ks.newViewLocked(sorted, true)
 	nodes, placed := map[*front.Space]*nodeView{}, ks.mu.placements
-	for _, sp := range sorted {
-		if err == nil && sp.Nodes.Len() > 0 {
-			nodes[sp.Nodes], err = ks.newNodeViewLocked(sp.Nodes)
+	for _, sp := range placed.nodeSpacesOf(sorted) {
+		if err == nil && sp.Len() > 0 {
+			nodes[sp], err = ks.newNodeViewLocked(sp)
 		}
 	}
 	if begin != nil && err == nil {

@@ -129,6 +129,36 @@ func TestOversizedDocumentFailsOnlyQueriesThatCouldMatchIt(t *testing.T) {
 	}
 }
 
+func TestJSONBeyondItsLimitFailsOnlyQueriesThatCouldMatchIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShard(t, 1)
+		s.create("i ON JSON SCHEMA $.body AS body TEXT $.owner AS owner TAG $..n AS n NUMERIC " +
+			"$.v AS v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2")
+		s.do("JSON.SET", "small", "$", `{"body":"hello","owner":"ann","n":1,"v":[1]}`)
+		s.do("JSON.SET", "large", "$", `{"n":2,"body":"`+strings.Repeat("x", source.MaxJSONBytes)+`","owner":"bob","v":[2]}`)
+		outcomes := map[string]int{
+			"@owner:{ann} hello":  1,
+			"-@owner:{bob}":       1,
+			"@n:[0 1]":            1,
+			"*=>[KNN 1 @v $zero]": 1,
+
+			"hello":               -1,
+			"@owner:{bob}":        -1,
+			"@n:[2 2]":            -1,
+			"*=>[KNN 2 @v $zero]": -1,
+		}
+		s.wantOutcomes(outcomes)
+		s.wantIncomplete("large", "the document is larger")
+		s.must(s.checkpoint())
+		s.restart()
+		s.wantOutcomes(outcomes)
+		s.do("JSON.SET", "large", "$.owner", `"ann"`)
+		s.wantOutcomes(map[string]int{"@owner:{ann}": -1, "@owner:{bob}": 0})
+		s.do("JSON.DEL", "large", "$.body")
+		s.wantOutcomes(map[string]int{"@owner:{ann}": 2})
+	})
+}
+
 func TestOversizedDocumentFailsOnlyQueriesThatCouldSeeIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newJSONShard(t)

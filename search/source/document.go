@@ -3,6 +3,7 @@
 package source
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
@@ -28,6 +29,8 @@ func (e SizeError) Unwrap() error { return e.error }
 // TooLarge returns a SizeError.
 func TooLarge(format string, args ...any) error { return SizeError{fmt.Errorf(format, args...)} }
 
+var errLargeJSON = TooLarge("the document is larger than %d MB", MaxJSONBytes>>20)
+
 // IsTooLarge reports whether err is a SizeError.
 func IsTooLarge(err error) bool {
 	_, is := errors.AsType[SizeError](err)
@@ -40,6 +43,8 @@ type Document struct {
 	expire, fieldExpire int64
 	hash                hashFields // nil for a JSON document
 	tree                []byte     // nil for a hash, or if the document exceeds MaxJSONBytes
+	// pieces is set only for a JSON document that exceeds MaxJSONBytes, which is never loaded whole.
+	pieces document.Source
 
 	// All paths together get the limits of one JSON command, and may select MaxJSONValues.
 	work     document.Budget
@@ -57,25 +62,48 @@ func (d *Document) find(name string, path *document.Path) ([][]byte, error) {
 		}
 		return nil, nil
 	}
-	if d.tree == nil {
-		return nil, TooLarge("the document is larger than %d MB", MaxJSONBytes>>20)
-	}
 	defer d.work.Release()
-	places, err := document.Open(d.tree, &d.work).Find(path)
+	nodes, err := d.findNodes(path)
 	if errors.Is(err, document.ErrWork) || errors.Is(err, document.ErrMemory) {
 		return nil, SizeError{err}
-	} else if err != nil {
+	}
+	return nodes, err
+}
+
+// findNodes implements find for a JSON document.
+func (d *Document) findNodes(path *document.Path) ([][]byte, error) {
+	tree := document.Open(d.tree, &d.work)
+	if d.pieces != nil {
+		tree = document.OpenPieces(d.pieces, &d.work)
+	}
+	places, err := tree.Find(path)
+	if err != nil {
 		return nil, err
 	}
 	if d.selected+len(places) > MaxJSONValues {
 		return nil, TooLarge("the paths select more than %d values of the document", MaxJSONValues)
 	}
 	d.selected += len(places)
+	if d.pieces != nil {
+		return d.copyNodes(tree, places)
+	}
 	nodes := make([][]byte, len(places))
 	for i, at := range places {
 		nodes[i] = d.tree[at : at+document.Size(d.tree[at:])]
 	}
 	return nodes, nil
+}
+
+// copyNodes copies the nodes at the given offsets of a document in pieces, unless they exceed MaxIndexedBytes.
+func (d *Document) copyNodes(tree *document.Tree, offsets []int) ([][]byte, error) {
+	nodes, size := make([][]byte, len(offsets)), 0
+	for i, at := range offsets {
+		if size += document.Size(tree.Head(at)); size > MaxIndexedBytes {
+			return nil, errLargeJSON
+		}
+		nodes[i] = bytes.Clone(tree.Node(at)) // a slice of the piece would keep all of that in memory
+	}
+	return nodes, d.work.Err()
 }
 
 // Column describes a value that a query returns.

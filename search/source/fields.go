@@ -46,6 +46,8 @@ func (d *Document) Fields(def *schema.Definition) *Fields {
 	x := &Fields{Expire: d.expire, FieldExpire: d.fieldExpire, json: def.JSON, values: make([][][]byte, len(def.Fields))}
 	if len(d.key) > MaxKeyBytes {
 		x.Err = TooLarge("the name of the key has %d bytes, and the limit is %d", len(d.key), MaxKeyBytes)
+	} else if d.pieces != nil {
+		x.Err = errLargeJSON
 	}
 	defer func() { d.work, d.selected = document.Budget{}, 0 }()
 	size, overflows := 0, 0

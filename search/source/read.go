@@ -167,6 +167,8 @@ func visitSnapshot(tx *keyspace.Tx, key []byte, e keyspace.Entry, visit func(d *
 		return nil
 	case !e.Long() || tx.LongString(keyspace.IndexedDB, key).Len() <= MaxJSONBytes:
 		d.tree = tx.Whole(keyspace.IndexedDB, key, e)
+	default:
+		d.pieces = tx.LongString(keyspace.IndexedDB, key)
 	}
 	if tx.Err() != nil {
 		return nil // the read of the snapshot returns the error

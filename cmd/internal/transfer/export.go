@@ -65,6 +65,7 @@ type exporter struct {
 	indexes       *indexTracker // the indexes of the snapshots that have been read
 	feeds         []rdb.Feed    // likewise
 	sourceVersion int           // of the last snapshot that has been read
+	sourceCluster string        // likewise; "" unless the source is Larder
 	result        Exported
 	lastReport    time.Time
 }
@@ -201,9 +202,11 @@ func (x *exporter) exportMerged(file *exportWriter, parts []snapshotPart, verify
 			continue
 		}
 		x.result.Nodes++
-		_, err := x.readSnapshot(n, nil, func(f *rdb.File, it *rdb.Item) error {
+		_, err := x.readSnapshot(n, nil, func(f *rdb.File, it *rdb.Item) (err error) {
 			if out == nil {
-				out = x.beginFile(file, f.Version)
+				if out, err = x.beginFile(file, f.Version, f.Cluster); err != nil {
+					return err
+				}
 			}
 			if it.Library != nil {
 				name := libraryName(it.Library)
@@ -222,7 +225,10 @@ func (x *exporter) exportMerged(file *exportWriter, parts []snapshotPart, verify
 		return err
 	}
 	if out == nil {
-		out = x.beginFile(file, rdb.FileVersion)
+		var err error
+		if out, err = x.beginFile(file, rdb.FileVersion, x.sourceCluster); err != nil {
+			return err
+		}
 	}
 	if err := errors.Join(x.indexes.writePending(out), writeFeeds(out, x.feeds), out.Close()); err != nil {
 		return err
@@ -241,13 +247,18 @@ func (x *exporter) selectsFrom(n snapshotPart) bool {
 	return false
 }
 
-// beginFile returns the writer of a merged file, in Valkey's version if that was requested.
-func (x *exporter) beginFile(file io.Writer, version int) *rdb.FileWriter {
+// beginFile returns the writer of a merged file, in Valkey's version if that was requested. The file names the source's cluster,
+// if that is known, so that a node does not take its own export for newer data of Redis.
+func (x *exporter) beginFile(file io.Writer, version int, cluster string) (*rdb.FileWriter, error) {
 	if x.ForValkey {
 		version = rdb.ValkeyVersion
 	}
 	x.result.Requirements.Version = version
-	return rdb.NewFileWriter(file, version)
+	out := rdb.NewFileWriter(file, version)
+	if cluster == "" {
+		return out, nil
+	}
+	return out, out.Cluster(cluster)
 }
 
 // copyItem adds an item to a merged file, or records that it was skipped.
@@ -346,7 +357,7 @@ func (x *exporter) readSnapshot(n snapshotPart, copies io.Writer, visit func(f *
 	if !errors.Is(err, io.EOF) {
 		return 0, fmt.Errorf("%s: %w", n.address, x.explainBreak(n, err))
 	}
-	size, x.sourceVersion = f.Offset(), f.Version
+	size, x.sourceVersion, x.sourceCluster = f.Offset(), f.Version, f.Cluster
 	if x.Databases.keepsIndexes() {
 		x.indexes.addFile(&f.Search)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/value/collection"
+	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
@@ -71,6 +72,39 @@ func TestValkeyLoadsAnExport(t *testing.T) {
 	}
 	compare("Larder", target)
 	compare("Valkey", redistest.Valkey.Start(t, "--dir", dir).Dial())
+}
+
+// A single node does not start beside an export unless that names its cluster.
+func TestEveryExportNamesItsCluster(t *testing.T) {
+	t.Parallel()
+	from, source := startLarder(t)
+	runLines(t, source, "SET key value")
+	clusterOf := func(o Export) string {
+		o.Path, o.From = filepath.Join(t.TempDir(), "dump.rdb"), from
+		if _, err := o.Run(); err != nil {
+			t.Fatal(err)
+		}
+		contents, err := os.ReadFile(o.Path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		f, err := rdb.NewFile(bytes.NewReader(contents))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = f.Next() // the auxiliary fields precede the first item, if there is one
+		return f.Cluster
+	}
+	want := clusterOf(Export{})
+	for name, o := range map[string]Export{
+		"for Valkey":     {ForValkey: true},
+		"one database":   {Databases: DatabaseMap{0: 1}},
+		"empty database": {Databases: DatabaseMap{2: 2}},
+	} {
+		if got := clusterOf(o); got != want || got == "" {
+			t.Errorf("%s: got the cluster %q, want %q", name, got, want)
+		}
+	}
 }
 
 func TestExportNamesTheServersThatLoadIt(t *testing.T) {

@@ -78,8 +78,11 @@ func (f *FileWriter) Origin(version, cluster string) error {
 	if err := f.Aux(versionField, version); err != nil {
 		return err
 	}
-	return f.Aux(clusterField, cluster)
+	return f.Cluster(cluster)
 }
+
+// Cluster writes the ID of the cluster whose data the file has.
+func (f *FileWriter) Cluster(id string) error { return f.Aux(clusterField, id) }
 
 // Index writes the definition of one of Larder's search indexes. Other servers ignore it.
 func (f *FileWriter) Index(definition string) error { return f.Aux(indexField, definition) }

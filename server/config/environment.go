@@ -62,7 +62,7 @@ func (l *loader) loadVariable(loadVariable, value string) {
 		}
 		path := value
 		name, value = base, strings.TrimRight(text, "\r\n")
-		if Lookup(base).Flags&(Sensitive|FileOnly) == Sensitive && (value != strings.TrimSpace(value) || strings.Contains(value, "\n")) {
+		if isPassword(Lookup(base)) && (value != strings.TrimSpace(value) || strings.Contains(value, "\n")) {
 			at.Reason = "the file '" + path + "' has several lines, or whitespace around the secret: remove that. " +
 				"If it belongs to the secret, set " + base + " in quotes in the configuration file instead"
 			l.addFault(at)
@@ -79,6 +79,12 @@ func (l *loader) loadVariable(loadVariable, value string) {
 		}
 	}
 	l.loadDirective(at, name, args, 0)
+}
+
+// isPassword reports whether a directive is a secret that another program has too, which may read the same file differently. Only
+// nodes know a cluster-secret, which may have several lines, as from openssl rand -base64 64.
+func isPassword(d *Directive) bool {
+	return d.Flags&(Sensitive|FileOnly) == Sensitive && !strings.HasPrefix(d.Name, "cluster-secret")
 }
 
 func directiveName(variable string) string {

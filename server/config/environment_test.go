@@ -76,3 +76,18 @@ func TestSecretWithWhitespaceIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestClusterSecretKeepsItsWhitespace(t *testing.T) {
+	const secret = "first line\nsecond line "
+	file := writeFile(t, t.TempDir(), "secret", secret+"\n")
+	environ := []string{"LARDER_CONF_CLUSTER_SECRET_FILE=" + file, "LARDER_CONF_CLUSTER_SECRET_PREVIOUS_FILE=" + file}
+	c, _, err := Load(Options{Environ: environ, Memory: testMemory})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"cluster-secret", "cluster-secret-previous"} {
+		if got := c.Load().Text(name); got != secret {
+			t.Errorf("%s: got %q, want %q", name, got, secret)
+		}
+	}
+}

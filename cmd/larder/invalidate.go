@@ -35,6 +35,7 @@ type invalidateCmd struct {
 // Help is shown below the options.
 func (*invalidateCmd) Help() string {
 	return `A template starts with a literal prefix. {name} is the value of a column, and {{ and }} are literal braces.
+Write a text column as {name:word} if its values have no colons, and otherwise as {name:text}.
 All keys that fit the template are deleted at the first start, and whenever changes may have been missed.
 
 Together with CACHE.FETCH and CACHE.FILL, no outdated value stays in the cache; the manual lists the exceptions.

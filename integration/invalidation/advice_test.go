@@ -96,7 +96,7 @@ func TestAdviceIsSafe(t *testing.T) {
 			s.startLarder(1)
 			s.exec(strings.ReplaceAll(c.sql, "$USER", s.name))
 			if c.column != "" {
-				s.rules = append(s.rules, "users=by:{"+c.column+"}")
+				s.rules = append(s.rules, "users=by:{"+c.column+":text}")
 			}
 			log := s.launch().awaitExit(2)
 			if !strings.Contains(log, c.want) || c.noSQL != (suggestedSQL(log) == nil) {

@@ -30,7 +30,7 @@ func TestChangesDeleteTheirKeys(t *testing.T) {
 		CREATE TABLE "My Shop"."It=ems" (id uuid, shop bigint, color color, "Code" code, PRIMARY KEY (id, shop, color, "Code"));
 		ALTER TABLE users REPLICA IDENTITY FULL;
 		ALTER PUBLICATION larder ADD TABLE "My Shop"."It=ems"`)
-	s.rules = append(s.rules, " users = email:{email}\r\n", "public.USERS=all-users", `"My Shop"."It=ems"=item:{{{shop}}}:{id},{color},{Code}`)
+	s.rules = append(s.rules, " users = email:{email:word}\r\n", "public.USERS=all-users", `"My Shop"."It=ems"=item:{{{shop}}}:{id},{color},{Code:word}`)
 	f := s.follow()
 	const uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
 	s.checkChanges(
@@ -45,7 +45,7 @@ func TestChangesDeleteTheirKeys(t *testing.T) {
 
 	f.awaitLog("example=item:{42}:01234567-89ab-cdef-0123-456789abcdef,label,abc")
 	eventually(t, func() error {
-		if n := f.metric(`deleted_keys_total{rule="users=email:{email}"`); n != 4 {
+		if n := f.metric(`deleted_keys_total{rule="users=email:{email:word}"`); n != 4 {
 			return fmt.Errorf("the rule for emails has deleted %v keys, want 4", n)
 		}
 		return nil
@@ -77,7 +77,7 @@ func TestUnchangedToastValueIsTakenFromOldRow(t *testing.T) {
 		ALTER TABLE users ALTER email SET STORAGE EXTERNAL, REPLICA IDENTITY FULL;
 		ALTER PUBLICATION larder ADD TABLE pages;
 		INSERT INTO pages VALUES ('` + text + `', 0); UPDATE users SET email = '` + text + `' WHERE id = 1`)
-	s.rules = []string{"pages=page:{url}", "users=user:{id}:{email}"}
+	s.rules = []string{"pages=page:{url:text}", "users=user:{id}:{email:text}"}
 	f := s.follow()
 	s.checkChanges(
 		change{"UPDATE pages SET hits = 1", "page:" + text, "page:other"},
@@ -95,7 +95,7 @@ func TestChangeWithoutOldValuePurges(t *testing.T) {
 	t.Parallel()
 	s := newSetup(t, nil).startLarder(1)
 	s.exec("ALTER TABLE users REPLICA IDENTITY FULL; UPDATE users SET email = 'old' WHERE id = 1")
-	s.rules = append(s.rules, "users=email:{email}")
+	s.rules = append(s.rules, "users=email:{email:word}")
 	s.follow().kill()
 	s.set("email:old", "user:2")
 	s.exec("ALTER TABLE users REPLICA IDENTITY DEFAULT; UPDATE users SET email = 'new' WHERE id = 1; ALTER TABLE users REPLICA IDENTITY FULL")
@@ -186,7 +186,7 @@ func TestEncodings(t *testing.T) {
 			s := newSetupWithEncoding(t, nil, encoding).startLarder(1)
 			s.exec(fmt.Sprintf(`CREATE TABLE tags (%[1]s text, kind text DEFAULT '', PRIMARY KEY (%[1]s, kind));
 				ALTER PUBLICATION larder RENAME TO %[1]s; ALTER PUBLICATION %[1]s ADD TABLE tags`, `"`+c.text+`"`))
-			s.rules = append(s.rules, "tags=☃:{"+c.text+"}{kind}")
+			s.rules = append(s.rules, "tags=☃:{"+c.text+"}{kind:text}")
 			f := s.follow("--publication", c.text)
 			bad := fmt.Sprintf("convert_from('%s', '%s')", c.unconvertible, encoding)
 			s.checkChanges(

@@ -39,7 +39,9 @@ type randomTable struct {
 	children []string   // partitions by range of IDs, with "" for none; or child tables
 }
 
-func (r *randomTable) rule() string { return fmt.Sprintf("%s=%s:{%s}", r.name, r.name, r.column) }
+func (r *randomTable) rule() string {
+	return fmt.Sprintf("%s=%s:{%s:text}", r.name, r.name, r.column) // for an integer, :text has no effect
+}
 
 // randomRun is one run of TestRandomSchemasAndFaults.
 type randomRun struct {

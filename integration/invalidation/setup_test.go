@@ -53,6 +53,36 @@ func TestWrongOptionsExitWithStatus2(t *testing.T) {
 	}
 }
 
+func TestNewRuleMustSayWhetherItsTextHasColons(t *testing.T) {
+	long.Test(t, "restarts the follower")
+	t.Parallel()
+	s := newSetup(t, nil).startLarder(1)
+	s.exec("ALTER TABLE users REPLICA IDENTITY FULL")
+	s.set("name:alice", "name:alice:cart")
+	wantRefusal := func() {
+		t.Helper()
+		s.rules = []string{"users=name:{email}"}
+		f := s.launch()
+		if f.starts() {
+			t.Fatal("the follower has accepted the rule")
+		}
+		if log := f.awaitExit(2); !strings.Contains(log, "{name:word}") {
+			t.Errorf("got %q, want the remedy", log)
+		}
+	}
+	wantRefusal()
+	s.rules = []string{"users=name:{email:word}"}
+	s.follow().kill()
+	wantRefusal()
+	s.expect(false, "name:alice")
+	s.expect(true, "name:alice:cart")
+
+	// An existing follower starts even if Larder has lost its position, and then has the rule in its position.
+	s.do("FLUSHDB")
+	s.follow().kill()
+	s.follow().awaitLog("a purge also deletes longer keys")
+}
+
 func TestConnectionOptionsOfPsql(t *testing.T) {
 	long.Test(t, "starts many followers")
 	t.Parallel()

@@ -77,23 +77,55 @@ func (s *session) ranBefore(ctx context.Context, rules []*ruleTables) (bool, err
 	if s.catalog.publication.OID == 0 {
 		return false, nil
 	}
-	cache, err := s.connectCache(ctx)
-	var text string
-	if err == nil {
-		defer cache.Close()
-		text, err = cache.Get(s.positionKey())
-	}
+	stored, err := s.readPosition(ctx)
 	if err != nil { // without a slot, this is a first start
 		if slot, slotErr := s.db.readSlot(ctx, s.Slot); slot == nil && slotErr == nil {
 			return false, nil
 		}
 		return false, err
 	}
-	stored := parsePosition(text)
 	if stored.ByRule != nil && stored.Publication != s.catalog.publication.OID {
 		return false, nil
 	}
 	return !slices.ContainsFunc(rules, func(r *ruleTables) bool { return !stored.hasRule(r.rule, s.rulesHash()) }), nil
+}
+
+// checkPurgeScopes returns a SetupError for a new rule whose first purge may delete other data. A rule with which a follower may have
+// run only gets a warning, because an exit would leave all keys stale.
+func (s *session) checkPurgeScopes(ctx context.Context) error {
+	unclear := slices.DeleteFunc(slices.Clone(s.catalog.rules), func(r *ruleTables) bool { return !r.rule.mayPurgeLongerKeys() })
+	if len(unclear) == 0 {
+		return nil
+	}
+	stored, err := s.readPosition(ctx)
+	if err != nil {
+		return err
+	}
+	if stored.LSN == "" { // if there is a slot, Larder has lost the position
+		if slot, err := s.db.readSlot(ctx, s.Slot); slot != nil || err != nil {
+			return err
+		}
+	}
+	for _, r := range unclear {
+		if !stored.hasRule(r.rule, s.rulesHash()) {
+			return &SetupError{Problem: fmt.Sprintf("--delete %q would also purge keys such as %s:other, because its last column may have colons: %s",
+				r.rule, r.exampleKey(), textShapeAdvice)}
+		}
+	}
+	return nil
+}
+
+const textShapeAdvice = "write it as {name:word} if it has none, or as {name:text} if no other data has the prefix"
+
+// readPosition returns the stored position, or the zero position, over a connection of its own.
+func (s *session) readPosition(ctx context.Context) (position, error) {
+	cache, err := s.connectCache(ctx)
+	if err != nil {
+		return position{}, err
+	}
+	defer cache.Close()
+	text, err := cache.Get(s.positionKey())
+	return parsePosition(text), err
 }
 
 // logRules logs each rule with an example key, and warns of likely mistakes.
@@ -104,8 +136,8 @@ func (s *session) logRules() {
 			s.Log.Warn("check that the application's keys look like the example: "+doubt, "rule", r.rule, "example", r.exampleKey())
 		}
 		if r.rule.mayPurgeLongerKeys() {
-			s.Log.Warn("a purge also deletes longer keys, because the last column may have colons: write it as {name:word} if it has none, "+
-				"or as {name:text} if no other data has the prefix", "rule", r.rule, "example", r.exampleKey()+":other")
+			s.Log.Warn("a purge also deletes longer keys, because the last column may have colons: "+textShapeAdvice,
+				"rule", r.rule, "example", r.exampleKey()+":other")
 		}
 	}
 }

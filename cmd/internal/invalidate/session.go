@@ -133,6 +133,9 @@ func (s *session) inspectSource(ctx context.Context) error {
 		if err := s.acceptRules(ctx); err != nil {
 			return err
 		}
+		if err := s.checkPurgeScopes(ctx); err != nil {
+			return err
+		}
 		s.started = true
 		s.logRules()
 	}

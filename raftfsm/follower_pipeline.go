@@ -177,7 +177,11 @@ func (f *pipelineFuture) Response() *raft.AppendEntriesResponse {
 	case f.err == nil:
 		f.err = p.follower.acknowledged(&f.exchange, a, nil, p.context.Done())
 	case p.context.Err() == nil: // after a failure, Raft would repeat the request only with its next entry or its timer
-		f.err = p.sendAlone(new(*f.request), a)
+		repeated := *f.request
+		f.err = p.sendAlone(&repeated, a)
+		if lastIndexOf(&repeated) < lastIndexOf(f.request) { // Raft would count all entries of its own request
+			a.Success = false
+		}
 	}
 	p.waitingSince.Store(int64(p.follower.set.now()))
 	if f.err != nil || !a.Success {

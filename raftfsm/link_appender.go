@@ -44,7 +44,8 @@ func (p *streamAppender) receive(message []byte) {
 	p.pending <- request
 }
 
-// run sends Raft's responses until the stream ends.
+// run sends Raft's responses until the stream ends. An error ends the stream: a closing inbox refuses its requests out of order, so a
+// later response could be taken for that of another request.
 func (p *streamAppender) run() {
 	for {
 		select {
@@ -53,7 +54,8 @@ func (p *streamAppender) run() {
 			r = p.sentry.finishAppend(request.lastIndex, r)
 			a, _ := r.Response.(*raft.AppendEntriesResponse)
 			if a == nil || r.Error != nil {
-				a = new(raft.AppendEntriesResponse)
+				p.stream.Close()
+				return
 			}
 			p.respond(request.id, a)
 		case <-p.stream.Done():

@@ -170,6 +170,55 @@ func TestRequestOnAnEndingStreamIsRepeatedAtOnce(t *testing.T) {
 	})
 }
 
+// Raft counts all entries of its own request, while the transport may have sent fewer (continueAfterCopy).
+func TestRepeatedRequestCountsOnlyIfItIsComplete(t *testing.T) {
+	for _, delivered := range []int{2, 3} {
+		p := newTestConfirmer(t, voter("self"), voter("a")).pipelineTo("a")
+		p.sendAlone = func(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
+			q.Entries, a.Success = q.Entries[:delivered], true
+			return nil
+		}
+		f, err := p.AppendEntries(appendRequest(1, 1, 1), new(raft.AppendEntriesResponse))
+		must(t, err)
+		if q, a := p.respondTo(f, raft.AppendEntriesResponse{}); a.Success != (delivered == len(q.Entries)) {
+			t.Errorf("Raft reads %+v for %d entries, of which %d were delivered", a, len(q.Entries), delivered)
+		}
+	}
+}
+
+// A replica that stops refuses its queued requests while Raft may still be storing an earlier one.
+func TestRefusedRequestIsNotAcknowledged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := link.NewHub(link.HubOptions{})
+		defer leader.Close()
+		leader.Listen(7, func(*link.Stream, []byte) link.Receiver {
+			return func(message []byte) {
+				if id, a, _ := parseResponse(message); id == 2 && a.Success {
+					t.Error("the refused request is acknowledged")
+				}
+			}
+		})
+		follower := link.NewHub(link.HubOptions{Dial: func(context.Context, string, string) (net.Conn, error) {
+			here, there := net.Pipe()
+			leader.Adopt(there)
+			return here, nil
+		}})
+		defer follower.Close()
+		on, err := follower.Open(t.Context(), "leader", "", 7, nil, func(*link.Stream) link.Receiver { return nil })
+		must(t, err)
+
+		s, _ := newTestSentry(t)
+		appender := newStreamAppender(s, stream{on}, new(observedLeader))
+		go appender.run()
+		appender.receive(appendRequestMessage(nil, 1, appendRequest(1)))
+		appender.receive(appendRequestMessage(nil, 2, appendRequest(1, 1)))
+		first := <-s.Consumer()
+		s.inbox.close()
+		first.Respond(&raft.AppendEntriesResponse{Term: 3, Success: true}, nil)
+		synctest.Wait()
+	})
+}
+
 func TestSilentPipelineEndsItsStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net, leader, followers := readingVoters(t, false)

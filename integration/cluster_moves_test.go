@@ -238,7 +238,10 @@ func (m *movingCluster) check(when string) {
 		var keys []string
 		text, err := a.run("scan")
 		for i := 0; i < maxScanRetries && err != nil && strings.Contains(err.Error(), "get the list of masters again"); i++ {
-			text, err = a.run("scan")
+			// The second error closes the connection, and a client may use it once more before it notices that.
+			if text, err = a.run("scan"); err != nil && strings.Contains(err.Error(), "ECONNRESET") {
+				text, err = a.run("scan")
+			}
 		}
 		if err == nil {
 			err = json.Unmarshal([]byte(text), &keys)

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"bufio"
 	"encoding/json"
 	"errors"
@@ -30,6 +31,8 @@ type Run struct {
 	Layout   Layout
 	// DeepPipelines sets SharedConnections.Deep.
 	DeepPipelines bool
+	// Redeliver is Workload.Redeliver. If it is empty, Execute sets it from Seed.
+	Redeliver string
 
 	shared *SharedConnections // set by Execute
 }
@@ -76,7 +79,8 @@ func (r *Run) Execute() (*History, *Verdict, error) {
 	w := &Workload{System: clusterSystem{r.Cluster}, Clients: r.Clients, Readers: len(r.Cluster.Nodes), Seed: r.Seed, Prefix: r.Prefix,
 		Timeout: clientTimeout, Pause: clientPause, Documents: r.Cluster.DamageEnabled()}
 	w.Indexed = w.Documents && r.Seed%2 == 1 // a shard with an index defers no entries at startup
-	w.Redeliver = RedeliverFor(r.Seed)
+	r.Redeliver = cmp.Or(r.Redeliver, RedeliverFor(r.Seed))
+	w.Redeliver = r.Redeliver
 	setupErr := w.Setup(recoveryTimeout)
 	h := New()
 	w.History = h

@@ -80,7 +80,7 @@ func runAndCheck(t *testing.T, r *Run, dir string) *History {
 		t.Errorf("the linearizability check timed out for %d of %d keys", len(v.Undecided), v.Keys)
 	}
 	for kind := range finalReadOps {
-		isOtherQueue := (kind == Queue || kind == Tasks || kind == Jobs) && kind != queueKind(RedeliverFor(r.Seed))
+		isOtherQueue := (kind == Queue || kind == Tasks || kind == Jobs) && kind != queueKind(r.Redeliver)
 		if counts[kind][OK] == 0 && !isOtherQueue {
 			t.Errorf("no operation on a key of kind %s succeeded", kind)
 		}
@@ -194,7 +194,9 @@ func TestHistoryOfMixedReleases(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o.Count, o.DiskSize, o.Seed = 3, diskSize, 1
 			c := startCluster(t, o)
-			runAndCheck(t, &Run{Cluster: c, Seed: envUint(t, "LARDER_HISTORY_SEED", 1), Duration: shortRun, Faults: AvailableFaults(c), Clients: 8}, historyDir(name))
+			// 0.14.0 can undo an acknowledged pop with any setting.
+			runAndCheck(t, &Run{Cluster: c, Seed: envUint(t, "LARDER_HISTORY_SEED", 1), Duration: shortRun, Faults: AvailableFaults(c), Clients: 8,
+				Redeliver: "yes"}, historyDir(name))
 		})
 	}
 }

@@ -562,32 +562,6 @@ func TestQueueDoesNotShieldItsCache(t *testing.T) {
 	}
 }
 
-// Hashes may be cached objects or the data of jobs. A pop does not tell which, and REDELIVER yes does.
-func TestHashesAreJobsOnlyWithRedelivery(t *testing.T) {
-	t.Parallel()
-	const sessions, hashes = 100, 2 * minSmallKeys
-	for redelivers, want := range map[bool]int{false: sessions, true: 0} {
-		ts := start(t, policy("allkeys-lru")...)
-		c, other := ts.dial(), ts.dial()
-		if redelivers {
-			c.Must("DB.CONFIG 0 REDELIVER yes", "+OK\r\n")
-		}
-		other.Must("SELECT 1", "+OK\r\n")
-		fill(other, "session", 0, sessions)
-		takeJob(c)
-		value := strings.Repeat("v", 50*fillValue)
-		for i := range hashes / 50 {
-			if reply := c.Do("HSET", fmt.Sprint("object:", i), "field", value); reply != ":1\r\n" {
-				t.Fatalf("hash %d: %q", i, reply)
-			}
-		}
-		servertest.Eventually(t, "hashes are evicted", func() bool { return databaseStat(c, 0, "evicted_keys") > 0 })
-		if got := countPresent(other, "session", 0, sessions); got != want {
-			t.Errorf("with redelivery %v, %d sessions are left, want %d", redelivers, got, want)
-		}
-	}
-}
-
 // Jobs are evicted when nothing else is left, as the policy demands.
 func TestJobsAreEvictedLast(t *testing.T) {
 	t.Parallel()

@@ -284,7 +284,7 @@ func (v *Victims) stillEligibleLocked(x victim) bool {
 		return !l.Final()
 	}
 	it := f.Item(&l)
-	if it.Tombstone || v.rule.Timed && it.Expire == 0 || v.spares(isLimiter(&it)) || v.sparesJob(x.DB, it.Kind, it.Expire) {
+	if it.Tombstone || v.rule.Timed && it.Expire == 0 || v.spares(isLimiter(&it)) || v.sparesJob(it.Kind, it.Expire) {
 		return false
 	}
 	return v.score(x.Key, f.Recency(&l), it.Expire) >= x.score
@@ -337,7 +337,7 @@ func (v *Victims) sampleLocked(db, samples int) {
 
 // offerToPool adds an evictable key to the pool if the pool has room, or else in place of a key with a lower score.
 func (v *Victims) offerToPool(db int, s front.Sampled) {
-	if !v.ownsKey(db, s.Key) || v.isProtectedLocked(db, s.Key, false) || v.spares(isLimiter(&s.Item)) || v.sparesJob(db, s.Kind, s.Expire) {
+	if !v.ownsKey(db, s.Key) || v.isProtectedLocked(db, s.Key, false) || v.spares(isLimiter(&s.Item)) || v.sparesJob(s.Kind, s.Expire) {
 		return
 	}
 	score := v.score(Key{db, s.Key}, s.Use, s.Expire)
@@ -426,7 +426,7 @@ func (v *Victims) chooseFromColdRun(keys []Key, want int64, limit int) (_ []Key,
 		}
 		switch {
 		case l.Known() || l.Final() || v.rule.Timed && r.expire == 0 || !v.ownsKey(db, r.key):
-		case v.isProtectedLocked(db, r.key, r.protected) || v.spares(r.limiter) || v.sparesJob(db, r.kind, r.expire):
+		case v.isProtectedLocked(db, r.key, r.protected) || v.spares(r.limiter) || v.sparesJob(r.kind, r.expire):
 		case v.rule.Prefer == SoonestDue:
 			v.offerToPool(db, front.Sampled{Key: r.key, Item: front.Item{Kind: r.kind, Expire: r.expire}, Bytes: r.bytes})
 		case v.markChosen(Key{db, r.key}):

@@ -377,7 +377,7 @@ func (h *Hand) appendScored(out []scoredRecord, db int, list []storedRecord) []s
 		score := uint64(keepScore)
 		switch {
 		case v.rule.Timed && r.expire == 0, !v.ownsKey(db, r.key):
-		case v.isProtectedLocked(db, r.key, r.protected), v.spares(r.limiter), v.sparesJob(db, r.kind, r.expire):
+		case v.isProtectedLocked(db, r.key, r.protected), v.spares(r.limiter), v.sparesJob(r.kind, r.expire):
 		default:
 			score = h.scoreLocked(&l, r.expire)
 		}

@@ -15,7 +15,7 @@ import (
 //   - Locks, keys marked with BLESS and the streams of feeds are protected. Apply never evicts them, and the choice
 //     avoids them only so that it makes progress. The progress of an import is no key, and is never chosen.
 //   - Rate limiters are chosen only if no other key is found. They can be numerous enough to fill a database.
-//   - Jobs are collections without a TTL in a database that holds a queue (queues.go); see isJob. The caller decides when
+//   - Jobs are the collections without a TTL in a database that is marked as a queue (queues.go). The caller decides when
 //     they may be chosen, because that depends on other databases and shards.
 
 // protects reports whether the note protects its key from eviction.
@@ -44,18 +44,12 @@ func (v *Victims) isProtectedLocked(db int, key []byte, ifCold bool) bool {
 // SpareJobs makes v and its hands choose no jobs. It must be called before they are used.
 func (v *Victims) SpareJobs() { v.sparesJobs = true }
 
-// isJob reports whether a key of a queue's database is a job. Some frameworks keep jobs in hashes and sets, but so do caches.
-// A pop therefore makes jobs only of the types from which workers take them, and REDELIVER yes of all collections.
-func (ks *Keyspace) isJob(db int, kind value.Kind, expire int64) bool {
-	if expire != 0 || kind.IsWhole() {
-		return false
-	}
-	return kind != value.Hash && kind != value.Set || ks.DatabaseSettings().Of(db).Redeliver
-}
+// isJob reports whether a key of a queue's database is a job.
+func isJob(kind value.Kind, expire int64) bool { return expire == 0 && !kind.IsWhole() }
 
 // sparesJob reports whether a key must be skipped because it is a job.
-func (v *Victims) sparesJob(db int, kind value.Kind, expire int64) bool {
-	spared := v.sparesJobs && v.ks.isJob(db, kind, expire)
+func (v *Victims) sparesJob(kind value.Kind, expire int64) bool {
+	spared := v.sparesJobs && isJob(kind, expire)
 	v.sawProtected = v.sawProtected || spared
 	return spared
 }
@@ -80,7 +74,7 @@ func (ks *Keyspace) JobBytes(db int, random func() uint64) (int64, error) {
 				continue
 			}
 			keys++
-			if ks.isJob(db, r.kind, r.expire) {
+			if isJob(r.kind, r.expire) {
 				inJobs += float64(r.bytes)
 			} else {
 				inOthers += float64(r.bytes)

@@ -34,7 +34,8 @@ type costs [len(costNames)]float64
 // tolerances allow for pools, growing buffers and occasional dry runs.
 var tolerances = costs{allocations: 0.5, handlerRuns: 0.1, keyLookups: 0.1}
 
-// maxAttempts is how often a workload is measured before it fails. A cost that has risen is too high in every attempt.
+// maxAttempts is how often a workload is measured before it fails. Each round counts with its least costs: one that has risen is
+// too high in every attempt, whereas background tasks add to the rounds that a busy machine prolongs.
 const maxAttempts = 5
 
 func TestCostsPerStepDoNotRise(t *testing.T) {
@@ -50,11 +51,15 @@ func TestCostsPerStepDoNotRise(t *testing.T) {
 			t.Errorf("%s lacks the workload %q; add it with -write-costs", costsFile, w.Name)
 			continue
 		}
-		var excesses []string
-		for range maxAttempts {
-			if excesses = findExcesses(quantile(s.measure(w), 0.25), limits); excesses == nil {
-				break
+		least := s.measure(w)
+		excesses := findExcesses(quantile(least, 0.25), limits)
+		for attempt := 1; attempt < maxAttempts && excesses != nil; attempt++ {
+			for round, c := range s.measure(w) {
+				for i := range c {
+					least[round][i] = min(least[round][i], c[i])
+				}
 			}
+			excesses = findExcesses(quantile(least, 0.25), limits)
 		}
 		if excesses != nil {
 			t.Errorf("a step of %q has %s; if that is intended, run the test with -write-costs", w.Name, strings.Join(excesses, ", and "))

@@ -251,17 +251,20 @@ func TestResetBeforeTheAcknowledgementIsCounted(t *testing.T) {
 	ts, dial := startRedelivering(t)
 	c := ts.dial()
 	const jobs = 300
-	c.Must("RPUSH jobs"+strings.Repeat(" "+strings.Repeat("j", 1000), jobs), fmt.Sprintf(":%d\r\n", jobs))
+	job := strings.Repeat("j", 1000)
+	c.Must("RPUSH jobs"+strings.Repeat(" "+job, jobs), fmt.Sprintf(":%d\r\n", jobs))
 	worker, conn := dial()
 	if err := conn.SetReadBuffer(4096); err != nil {
 		t.Fatal(err)
 	}
 	worker.Send(strings.Repeat("LPOP jobs\r\n", jobs))
-	servertest.Eventually(t, "all jobs are taken", func() bool { return c.Do("LLEN", "jobs") == ":0\r\n" })
+	sent := fmt.Sprintf(" tot-net-out=%d ", jobs*len(servertest.Bulk(job)))
+	servertest.Eventually(t, "all replies are sent", func() bool { return strings.Contains(c.Do("CLIENT", "LIST"), sent) })
 	_ = conn.Close() // the unread replies cause a reset
+	servertest.Eventually(t, "the reset is counted", func() bool { return infoNumber(t, c, "stats", "larder_reset_pops") > 0 })
 	awaitUnconfirmed(t, c, func(pops float64) bool { return pops == 0 })
-	if n := infoNumber(t, c, "stats", "larder_reset_pops"); n == 0 || n > jobs {
-		t.Errorf("%v pops are counted, want most of %d", n, jobs)
+	if n := infoNumber(t, c, "stats", "larder_reset_pops"); n > jobs {
+		t.Errorf("%v pops are counted, want at most %d", n, jobs)
 	}
 }
 

@@ -403,10 +403,11 @@ func (v *nodeView) node(slot uint16, hash uint64) ([]byte, error) {
 	if it.Tombstone {
 		return nil, errNodeMissing
 	}
-	if !known {
-		if node, err = v.readStored(slot, hash, key); err != nil {
-			return nil, err
-		}
+	position := store.Position{Namespace: v.space.Number, Slot: slot, Hash: hash}
+	if known {
+		v.ahead.take(position) // the node may have been filled since it was read ahead
+	} else if node, err = v.readStored(position, key); err != nil {
+		return nil, err
 	}
 	if v.copies > len(v.cache) && len(node) <= maxSmallNode && v.revisited.add(slot, hash, node) {
 		return node, nil
@@ -442,8 +443,7 @@ func (v *nodeView) recycle(slot uint16, hash uint64) {
 }
 
 // readStored reads a node from the store snapshot. Within the view's limits, it also starts a fill of the node.
-func (v *nodeView) readStored(slot uint16, hash uint64, key []byte) ([]byte, error) {
-	position := store.Position{Namespace: v.space.Number, Slot: slot, Hash: hash}
+func (v *nodeView) readStored(position store.Position, key []byte) ([]byte, error) {
 	if v.pieces.excludes(position) {
 		return nil, errNodeMissing
 	}

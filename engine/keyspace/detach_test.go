@@ -41,6 +41,41 @@ func TestDetachedReadOfManyLargeValues(t *testing.T) {
 	}
 }
 
+// TestDetachedReadOfManyColdLists checks that such a read holds the nodes of one list at a time, and none that it has read ahead and
+// then found in the front.
+func TestDetachedReadOfManyColdLists(t *testing.T) {
+	h := open(t, vfs.NewMem())
+	defer h.close()
+	const length = 1000
+	var keys []Key
+	for i := range maxKeyViews + 1 {
+		keys = append(keys, Key{0, fmt.Append(nil, "key", i)})
+		h.write(func(tx *Tx) {
+			for l, j := tx.List(0, keys[i].Key), 0; j < length; j++ {
+				l.Insert(j, fmt.Appendf(nil, "%0100d", j))
+			}
+		})
+	}
+	h.checkpoint()
+	h.dropCleanEntries()
+	_, err := h.Detach(keys, false, 0, h.now, 1, func(tx *Tx) {
+		for _, k := range keys {
+			for i := range tx.List(0, k.Key).From(0) {
+				if i == length/2 {
+					h.write(func(tx *Tx) { formatKey(tx, 0, k.Key) }) // loads the rest
+				}
+			}
+			if copies, ahead := len(tx.view.copies), tx.findCopy(0, k.Key).nodes.ahead.bytes; copies != 1 || ahead != 0 {
+				t.Errorf("after %s, the read holds %d copies, and %d bytes that it has read ahead", k.Key, copies, ahead)
+			}
+			tx.Recycle()
+		}
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
 // TestInterruptedViewsAllowAReplacement checks that each kind of view fails, although the front that it was reading has been freed.
 func TestInterruptedViewsAllowAReplacement(t *testing.T) {
 	onView := func(o DetachOptions, read func(tx *Tx)) func(*Keyspace, func()) error {

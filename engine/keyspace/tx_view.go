@@ -33,6 +33,9 @@ type keyCopy struct {
 	nodeSlot uint16 // the slot in which the nodes are stored
 }
 
+// isLarge reports whether the copy may hold much memory, in its value or in the caches of its view.
+func (c *keyCopy) isLarge() bool { return c.nodes != nil || len(c.entry.Value) >= maxBypassNode }
+
 // detachedEntry looks up a key in a detached transaction, and counts the hit or miss.
 func (tx *Tx) detachedEntry(db int, key []byte) (Entry, bool) {
 	c := tx.findCopy(db, key)
@@ -95,7 +98,7 @@ func dbKeyString(db int, key []byte) string { return string(append([]byte{byte(d
 // one is large.
 func (tx *Tx) dropUndeclaredCopies() {
 	undeclared := tx.view.copies[min(tx.view.declared, len(tx.view.copies)):]
-	if len(undeclared) == 0 || len(undeclared) < maxUndeclaredCopies && len(undeclared[len(undeclared)-1].entry.Value) < maxBypassNode {
+	if len(undeclared) == 0 || len(undeclared) < maxUndeclaredCopies && !undeclared[len(undeclared)-1].isLarge() {
 		return
 	}
 	for i := range undeclared {

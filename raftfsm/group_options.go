@@ -197,7 +197,7 @@ type Options struct {
 	DialSnapshot SnapshotDialer
 	// Files, if set, lets a replica receive the files of a store instead of a snapshot.
 	Files *FileOptions
-	// ReadAhead limits the bytes of entries that log replay has read but not yet applied.
+	// ReadAhead limits the bytes of entries that have been read from the log but not yet applied. The default is MaxReadAhead.
 	ReadAhead int64
 	// MaxEntry limits the size of a batch's entry in bytes. The default and maximum is the constant MaxEntry.
 	MaxEntry int
@@ -245,7 +245,7 @@ func (o *Options) EnsureDefaults() {
 	orDefault(&o.Timeouts.Nearby, defaultNearby)
 	orDefault(&o.MaxInFlight, 120)
 	orDefault(&o.MaxEntry, MaxEntry)
-	orDefault(&o.ReadAhead, 32<<20)
+	orDefault(&o.ReadAhead, MaxReadAhead)
 	if o.Uptime == nil && o.Clock != nil {
 		clock, start := o.Clock, o.Clock()
 		o.Uptime = func() time.Duration { return clock().Sub(start) }

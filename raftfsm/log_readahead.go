@@ -11,6 +11,12 @@ import (
 	"github.com/larder-db/larder/internal/lock"
 )
 
+// The useful range of Options.ReadAhead. With less than a batch of small entries, a replay would wait for each of them.
+const (
+	MinReadAhead = 8 << 20
+	MaxReadAhead = 32 << 20
+)
+
 // readAhead limits the memory that log replay uses. At startup Raft's main goroutine reads the whole tail of the log
 // and queues thousands of entries for the FSM. readAhead blocks it while too many bytes are read but not applied.
 type readAhead struct {

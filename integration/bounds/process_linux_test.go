@@ -44,7 +44,32 @@ func startServer(t *testing.T, dataLimit string, directives ...string) *server {
 	return s
 }
 
-// peakMB returns the peak of the resident size since the last call or the start.
+// maxProgramMB is the part of the memory bound that is meant for the program's code. The kernel maps more, around the pages that are
+// used, and drops that when memory is short.
+const maxProgramMB = 40
+
+// programMB returns the resident size of the program's own file.
+func (s *server) programMB(t *testing.T) int {
+	t.Helper()
+	proc := fmt.Sprintf("/proc/%d/", s.Cmd.Process.Pid)
+	path, err := os.Readlink(proc + "exe")
+	text, readErr := os.ReadFile(proc + "smaps")
+	if err != nil || readErr != nil {
+		t.Fatal(err, readErr)
+	}
+	total := 0
+	for _, mapping := range strings.Split(string(text), " "+path+"\n")[1:] {
+		_, rest, _ := strings.Cut(mapping, "\nRss:")
+		var kb int
+		if _, err := fmt.Sscan(rest, &kb); err != nil {
+			t.Fatal(err)
+		}
+		total += kb
+	}
+	return total >> 10
+}
+
+// peakMB returns the peak of the resident size since the last call or the start. It counts at most maxProgramMB of the program.
 func (s *server) peakMB(t *testing.T) (mb int) {
 	t.Helper()
 	proc := fmt.Sprintf("/proc/%d/", s.Cmd.Process.Pid)
@@ -56,7 +81,7 @@ func (s *server) peakMB(t *testing.T) (mb int) {
 	if err := os.WriteFile(proc+"clear_refs", []byte("5"), 0); err != nil {
 		t.Fatal(err)
 	}
-	return mb >> 10
+	return mb>>10 - max(0, s.programMB(t)-maxProgramMB)
 }
 
 // client discards most of each reply, which may be larger than the test's memory should be.

@@ -32,12 +32,14 @@ func (r *release) pingFromOutside(address string) string {
 	return reply
 }
 
+// showPassword runs the command with which the chart's notes print the generated password.
+const showPassword = `helm get notes larder | grep 'get secret' | sh`
+
 // defaultPassword checks that a new release has a password, which upgrades and a reinstallation keep.
 func defaultPassword(r *release) {
 	r.useDefaultAuth()
 	r.upgrade("")
-	const show = `helm get notes larder | grep 'get secret' | sh`
-	r.password = r.sh(show)
+	r.password = r.sh(showPassword)
 	r.await(3)
 	for _, pod := range r.pods() {
 		if got := r.pingFromOutside(pod.Status.PodIP + ":6379"); !strings.HasPrefix(got, "-NOAUTH") {
@@ -48,7 +50,7 @@ func defaultPassword(r *release) {
 	r.sh("helm uninstall larder")
 	eventually(r.t, "all pods are gone", func() bool { return len(r.pods()) == 0 })
 	r.install("")
-	if got := r.sh(show); got != r.password {
+	if got := r.sh(showPassword); got != r.password {
 		r.t.Errorf("the password has changed from %q to %q", r.password, got)
 	}
 }
@@ -68,10 +70,31 @@ func defaultImage(r *release) {
 	}
 }
 
-// upgradeWithoutPassword checks that the clients of a release with the default values of the last chart are never locked out.
+// upgradeWithDefaults checks that the password that the last chart has generated survives an upgrade and a rollback.
+func upgradeWithDefaults(r *release) {
+	r.useDefaultAuth()
+	r.launchEarlier(lastVersion)
+	r.password = r.sh(showPassword)
+	r.await(3)
+	r.set("finalizeAfter: never")
+	r.unnoticed(func() {
+		r.install(currentImage)
+		r.sh("helm rollback larder")
+		r.await(3)
+		r.install(currentImage)
+	})
+	if got := r.sh(showPassword); got != r.password {
+		r.t.Errorf("the password has changed from %q to %q", r.password, got)
+	}
+	r.checkNoRestarts()
+}
+
+// upgradeWithoutPassword checks that an upgrade with the default values never locks out the clients of a release without a password.
 func upgradeWithoutPassword(r *release) {
 	r.useDefaultAuth()
+	r.set("auth: {none: true}")
 	r.installEarlier(lastVersion)
+	r.useDefaultAuth()
 	r.unnoticed(func() {
 		r.install(currentImage)
 		r.sh("kubectl exec larder-0 -- /larder cluster finalize")

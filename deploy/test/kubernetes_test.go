@@ -78,7 +78,8 @@ func TestKubernetes(t *testing.T) {
 		"scaling": scaling, "auto-balance": autoBalance, "no-split": scalingDoesNotSplit, "tls": changeTLS,
 		"rotate-password": rotatePassword, "rotate-cluster-secret": rotateClusterSecret, "users": declaredUsers,
 		"lost-quorum": lostQuorum, "restore": restore,
-		"default-password": defaultPassword, "default-image": defaultImage, "default-upgrade": upgradeWithoutPassword,
+		"default-password": defaultPassword, "default-image": defaultImage, "default-upgrade": upgradeWithDefaults,
+		"upgrade-without-password": upgradeWithoutPassword,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -134,6 +135,13 @@ const currentImage = `{image: {tag: current}}`
 // installEarlier installs the chart and the server of an earlier release.
 func (r *release) installEarlier(version string) {
 	r.t.Helper()
+	r.launchEarlier(version)
+	r.await(3)
+}
+
+// launchEarlier is installEarlier without the wait for the pods.
+func (r *release) launchEarlier(version string) {
+	r.t.Helper()
 	if releasedProgram(r.t, version) == "" {
 		skipUnlessRequired(r.t, "the Git history lacks release "+version)
 	}
@@ -141,7 +149,6 @@ func (r *release) installEarlier(version string) {
 	r.sh(`mkdir earlier
 		git -C deploy/.. archive ` + releaseCommits[version] + ` deploy | tar -x -C earlier
 		helm install larder earlier/deploy/chart -f values.yaml`)
-	r.await(3)
 }
 
 // installation also grows the volumes, without the resizing of the claims, and uninstalls.

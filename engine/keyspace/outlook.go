@@ -195,7 +195,7 @@ func boundaryOf(sample []sampledKey, share float64, prefer Preference) *halfBoun
 	slices.SortFunc(sample, func(a, b sampledKey) int { return cmp.Compare(b.score, a.score) })
 	var want float64
 	for _, k := range sample {
-		want += share * float64(k.bytes)
+		want += float64(share * float64(k.bytes))
 	}
 	for len(sample) > 0 {
 		rank, tied := sample[0].score>>rankShift, 0.0

@@ -172,8 +172,8 @@ func (s *prefixSurvey) count(r *storedRecord, weight, variance float64) {
 		s.byPrefix[prefix] = u
 	}
 	size := float64(r.bytes - r.padding)
-	u.Keys, u.Bytes, u.certain = u.Keys+weight, u.Bytes+weight*size, u.certain+size
-	u.variance, u.covariance = u.variance+variance*size*size, u.covariance+variance*size
+	u.Keys, u.Bytes, u.certain = u.Keys+weight, u.Bytes+float64(weight*size), u.certain+size
+	u.variance, u.covariance = u.variance+float64(variance*size*size), u.covariance+float64(variance*size)
 	if r.expire == 0 {
 		u.WithoutTTL += weight
 	}
@@ -278,7 +278,7 @@ func (s *prefixSurvey) sampleLargeKeys(keys, total float64) error {
 			return err
 		}
 		inSlot := min(1/share, max(n*nodeWeight/foundBytes, 1)) // the keys that were found may have all of its nodes
-		weight := max(step/n, 1) * inSlot
+		weight := float64(max(step/n, 1) * inSlot)
 		for i := range found {
 			s.count(&found[i], weight, weight*(weight-1))
 		}

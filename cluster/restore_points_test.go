@@ -28,6 +28,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -238,6 +239,7 @@ func (r *replayedShard) get(t *testing.T, key string) (n int64) {
 // TestRestorePointsAreConsistentAcrossShards creates restore points from two nodes during writes, leader changes and migrations. At
 // each restore point, every key has one owner, and no second write of a pair is present without the first.
 func TestRestorePointsAreConsistentAcrossShards(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	inSimulatedTime(t, testRestorePointsAreConsistentAcrossShards)
 }
 

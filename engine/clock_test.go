@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 const yearMillis = 365 * 24 * 3600 * 1000
@@ -59,6 +60,7 @@ func remainingTimes(e *testEngine) (replies []string) {
 
 // After a reset in either direction, all data behaves as on a shard whose clock was never reset.
 func TestResetClockKeepsRemainingTimes(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	for _, by := range []int64{-yearMillis, 7_200_000} {
 		for _, cold := range []bool{false, true} {
 			fs := vfs.NewMem()

@@ -74,6 +74,7 @@ func (w *twins) expireAll() {
 // Subscribers and feeds that come and go see the same on a replica that defers lookups as on one that reads each old record at once.
 // Its expiry index still leads to all keys with a TTL.
 func TestObserversDoNotSeeDeferredLookups(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	const ofCommands = keyspace.ClassGeneric | keyspace.ClassString
 	classes := []keyspace.Class{ofCommands, ofCommands | keyspace.ClassExpired, keyspace.ClassNew, keyspace.ClassOverwritten, keyspace.ClassTypeChanged}
 	feed := testFeed("changes")

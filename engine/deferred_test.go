@@ -81,6 +81,7 @@ func countKeys(t *testing.T, e *Engine) (keys [keyspace.Databases]int64) {
 
 // A replica that defers lookups, and resolves them at random times, has the replies, counts and sizes of one that has all keys in memory.
 func TestTwinsWithDeferredLookups(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	for seed := range uint64(long.Or(12, 2)) {
 		w := newTwins(t, seed, []int{40, 1500}[seed%2])
 		w.g.stores = true

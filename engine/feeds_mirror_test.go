@@ -295,6 +295,7 @@ func (w *twins) applyWords(db int, words ...string) {
 // TestFeedFollowsMigrations checks that a consumer can rebuild the data from the feeds of two shards while slots migrate back and forth
 // under load, with failed attempts, flushes and crashes. One feed's stream migrates with the slots, and the other's does not.
 func TestFeedFollowsMigrations(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	for _, seed := range long.Or([]uint64{0, 1, 2, 3, 4, 5}, []uint64{1}) {
 		m := newMigrationTest(t, seed)
 		m.flushes = seed%2 == 1

@@ -17,6 +17,7 @@ var allSlots = []keyspace.SlotRange{{From: 0, To: keyspace.SlotCount - 1}}
 
 // TestDatabasesMigrateSeparately is like TestSlotsMove. It moves database 1, spreads database 0, and moves database 1 back.
 func TestDatabasesMigrateSeparately(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	for _, seed := range long.Or([]uint64{0, 1, 2, 3}, []uint64{1}) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := newMigrationTest(t, seed)

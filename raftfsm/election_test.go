@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/internal/link"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
@@ -248,6 +249,7 @@ func TestVoterWithTheLongerLogCampaignsNext(t *testing.T) {
 // TestVotersThatNoticeAtDifferentTimesElectOnce shifts the two voters against each other in small steps, so that their
 // requests cross in every way.
 func TestVotersThatNoticeAtDifferentTimesElectOnce(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	for step := -30; step <= 30; step++ {
 		synctest.Test(t, func(t *testing.T) {
 			g := newElectionGroup(t, 3, nil)

@@ -23,6 +23,7 @@ func init() { node.SpreadPatience = servertest.Timeout }
 // TestAllNodesHaveTheSameUsers checks that creating, changing and deleting an ACL user on one node takes effect on all nodes, also after
 // one node has stopped.
 func TestAllNodesHaveTheSameUsers(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	list := startThree(t)
 	first := list[0].dial()
@@ -92,6 +93,7 @@ func changeUsersAt(t *testing.T, list []*testServer, i int, c *servertest.Client
 // TestSettingPasswordWithoutQuorumBlocksNoOtherConfigSet checks that CONFIG SET requirepass waits and then fails without a quorum,
 // leaving the password unchanged, and that other directives can be set while it waits.
 func TestSettingPasswordWithoutQuorumBlocksNoOtherConfigSet(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	list := startThree(t)
 	first, other, observer := list[0].dial(), list[0].dial(), list[0].dial()

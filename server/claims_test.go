@@ -7,6 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 )
 
@@ -68,6 +69,7 @@ func TestClaimRefusesOnlyWritesToItsDatabase(t *testing.T) {
 }
 
 func TestClaimSuspendsOnlyItsExpiryAndPops(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	ts := start(t, "hz 100")
 	waiting, worker, other := dialIn(ts, 2), dialIn(ts, 1), dialIn(ts, 1)

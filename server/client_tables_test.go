@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 )
 
@@ -61,6 +62,7 @@ func TestKeysOfDepartedClientsAreSwept(t *testing.T) {
 }
 
 func TestQueuedTransactionDisplacesNoDataWithoutOverflow(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	const keys = 600
 	val := strings.Repeat("v", 20_000)

@@ -172,6 +172,7 @@ func TestReplicaGetsEveryChange(t *testing.T) {
 
 // TestReplicaAtAnyNode checks that a Redis replica receives all writes from any node, leader or follower, also across a failover.
 func TestReplicaAtAnyNode(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	list := startThree(t, "cluster-enabled no")
 	c := list[0].dial()

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
@@ -79,6 +80,7 @@ func (cs *coldServer) coldKeys(n int) (keys []string) {
 // TestColdReadsOverlap checks that with a stalled disk, the loads of all cold keys of a pipeline, MGET, script or transaction start
 // concurrently, and other clients are still served. Replies must stay in order.
 func TestColdReadsOverlap(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	cs := startColdServer(t)
 	c, other := cs.dial(), cs.dial()

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/session"
@@ -124,6 +125,7 @@ func TestConnectionWithStateOnItsLoopDoesNotMove(t *testing.T) {
 
 // TestMovesLoseNoCommandAndHideNoClient moves busy clients of a leader and of its followers back and forth.
 func TestMovesLoseNoCommandAndHideNoClient(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	const clients, steps = 6, 150
 	for node, ts := range startThree(t, "cluster-enabled no", "io-threads 3") {

@@ -110,6 +110,7 @@ func TestConsoleEditsCompareTheirKey(t *testing.T) {
 
 // TestConsoleDeletionsCompareTheWholeValue reads the digests on a follower.
 func TestConsoleDeletionsCompareTheWholeValue(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	first, _, b := startFollowerWithConsole(t, "enable-debug-command yes")
 	c := first.dial()

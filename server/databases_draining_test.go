@@ -88,6 +88,7 @@ func TestRestartDoesNotRenewTheRoomForDraining(t *testing.T) {
 
 // TestFailoverDoesNotRenewTheRoomForDraining lets a script double a full database, and checks that the next leader refuses it.
 func TestFailoverDoesNotRenewTheRoomForDraining(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	for name, firstWrite := range map[string]string{
 		"with pops":    "redis.call('RPOPLPUSH', 'jobs', 'active')",

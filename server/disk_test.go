@@ -79,6 +79,7 @@ func testCacheStaysFull(t *testing.T, maxdisk int64, maxmemory string) {
 // TestCacheAtMaxDiskKeepsAcceptingWrites checks that a cache that is filled beyond maxdisk accepts all writes and counts each missing
 // key as evicted. Unlike in TestCacheStaysFull, the client waits for eviction after each step, so the machine's speed does not matter.
 func TestCacheAtMaxDiskKeepsAcceptingWrites(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	const maxdisk, steps = 16 << 20, 12
 	const step = maxdisk / diskValue / 8
@@ -202,6 +203,7 @@ func TestOpenViewDoesNotEmptyTheCache(t *testing.T) {
 
 // TestSpaceReturnsAfterDeletions checks that the store shrinks automatically after most keys are deleted.
 func TestSpaceReturnsAfterDeletions(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	c := start(t, "appendfsync everysec").dial()
 	const keys = 5000

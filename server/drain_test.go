@@ -78,6 +78,7 @@ func (c *counterClient) run(t *testing.T, request string, done *atomic.Bool) {
 
 // Clients of all nodes get no error while the leader stops, and no write is applied without its reply.
 func TestStoppingLeaderAnswersEveryCommand(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	list := startThree(t, "cluster-enabled no")
 	leader := leaderIndex(t, list)

@@ -12,12 +12,14 @@ import (
 	"filippo.io/age"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestBackupsAndArchivedLogAreEncrypted checks that with backup-encrypt-to, all backup parts and log chunks are encrypted, and that a
 // restore succeeds only with the private key.
 func TestBackupsAndArchivedLogAreEncrypted(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	text, err := os.ReadFile(privateKey)
 	if err != nil {
 		t.Fatal(err)

@@ -150,6 +150,7 @@ func TestNoEviction(t *testing.T) {
 // TestAllKeysPolicies checks that the allkeys policies accept all writes, keep memory within maxmemory and, except for random, keep
 // frequently used keys. Evictions are logged, so a reload gives the same data.
 func TestAllKeysPolicies(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	for _, name := range long.Or([]string{"allkeys-lru", "allkeys-lfu", "allkeys-random"}, []string{"allkeys-lfu"}) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -496,6 +497,7 @@ func TestWorkersProceedWhenMemoryIsFull(t *testing.T) {
 // Without any DB.CONFIG, a cache evicts neither a small database nor a queue, even if that is the largest and its workers have been away
 // since a restart.
 func TestCacheEvictsNoOtherDatabase(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	directives := policy("allkeys-lru", "dir "+t.TempDir())
 	ts := start(t, directives...)
@@ -543,6 +545,7 @@ func takeJob(c *servertest.Client) {
 
 // A cache that shares its database with a queue loses its own keys, and neither the jobs nor the keys of a small database.
 func TestQueueDoesNotShieldItsCache(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	const sessions, jobs = 100, 1000
 	for _, limit := range []string{"0", "4mb"} {

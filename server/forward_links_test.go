@@ -187,6 +187,7 @@ func TestBlockedClientsOutwaitALeaderlessPeriod(t *testing.T) {
 
 // Clients wait on the old leader, on the new one and on a follower.
 func TestBlockedClientsSurviveAChangeOfLeader(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	list := startThree(t, "cluster-enabled no")
 	old := list[leaderIndex(t, list)]

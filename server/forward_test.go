@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/session"
@@ -510,6 +511,7 @@ func startPair(t testing.TB, directives ...string) (leader, follower *testServer
 // TestForwardingDoesNotLoop checks that a command fails with CLUSTERDOWN, without being executed, if it is forwarded to a node that does
 // not lead either.
 func TestForwardingDoesNotLoop(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	leader, follower := startPair(t)
 	leader.onLoop(func() { leader.host.Forwarding.Leads = func() bool { return false } })

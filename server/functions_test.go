@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 )
 
@@ -62,6 +63,7 @@ func TestFunctionsMatchRedis(t *testing.T) {
 // TestFunctionsOnEveryReplica checks that a function library that is loaded on the leader can be called, respects its no-cluster flag,
 // and reaches all three nodes.
 func TestFunctionsOnEveryReplica(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	list := startThree(t)
 	const code = "#!lua name=lib\nredis.register_function('add', function(k, a) return redis.call('INCRBY', k[1], a[1]) end)\n" +

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 )
 
@@ -147,6 +148,7 @@ func TestHotKeysOfSlots(t *testing.T) {
 // TestHotKeysWindows checks continuous hot key tracking as documented for Valkey 9.2: HOTKEYS GET returns the most used keys of the last
 // time window, per database, and needs permission.
 func TestHotKeysWindows(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	ts := start(t, "io-threads 2")
 	c, other := ts.dial(), ts.dial()

@@ -125,6 +125,7 @@ func TestInfoReportsAverageTTLAndFreedKeys(t *testing.T) {
 // TestInfoReportsReplicationTraffic checks that every node of a cluster reports replication bytes, cluster connections and the
 // replicated keys in INFO.
 func TestInfoReportsReplicationTraffic(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	list := startThree(t)
 	if got := follow(t, list, "SET a 1 EX 1000"); got != "+OK\r\n" {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 )
 
@@ -52,6 +53,7 @@ func TestMessagesBehindALongReadOutliveTheirClient(t *testing.T) {
 
 // Cold reads between writes delay neither those writes nor other clients.
 func TestColdReadsBetweenWritesDoNotStopApply(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	cs := startColdServer(t)
 	c, other := cs.dial(), cs.dial()
@@ -73,6 +75,7 @@ func TestColdReadsBetweenWritesDoNotStopApply(t *testing.T) {
 
 // The same holds for reads that name no keys or need a lease. They do not see the writes behind them.
 func TestColdListingsScriptsAndFetchesDoNotStopApply(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	cs := startColdServer(t)
 	c, other := cs.dial(), cs.dial()

@@ -216,6 +216,7 @@ func readBackWrites() int { return long.Shrink(100, 15) }
 
 // TestBlockedLoopsDelayNoCommitOrHeartbeat blocks the event loops of all nodes, as large replies or many handshakes could.
 func TestBlockedLoopsDelayNoCommitOrHeartbeat(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	list := startThree(t, "cluster-enabled no", "io-threads 1")
 	var leader *node.Shard

@@ -103,6 +103,7 @@ func TestReceivedElementsAreNotRedelivered(t *testing.T) {
 
 // TestElementsOfAFailedReplyGoToTheNextWorker closes a worker whose reply is larger than the buffers of its sockets.
 func TestElementsOfAFailedReplyGoToTheNextWorker(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	for _, setting := range []string{"default", "yes"} {
 		t.Run(setting, func(t *testing.T) { checkFailedReply(t, setting) })
@@ -229,6 +230,7 @@ func TestOnlyPlainPopsKeepElements(t *testing.T) {
 
 // A forwarded reply arrives in frames. The last one may look like the reply of a pop that has found nothing.
 func TestEndOfALongElementIsNoEmptyReply(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	list := startThree(t, "cluster-enabled no", "follower-leases yes") // with leases, all replies come from the leader
 	producer := list[0].dial()

@@ -207,6 +207,7 @@ func eachDamage(t *testing.T, files []string, test func(t *testing.T, file strin
 // TestRepairKeepsOrListsEveryKeyAfterDamageToAnyFile damages each file of a stopped node in each way, and runs larder repair. Every key
 // must then have its latest value or be listed as lost, and only a bounded number may be lost.
 func TestRepairKeepsOrListsEveryKeyAfterDamageToAnyFile(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	n := newSweptNode(t)
 	eachDamage(t, n.files, func(t *testing.T, file string, kind damage.Kind, rng *rand.Rand) {

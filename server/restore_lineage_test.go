@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestRestoreFromFollowsSuccessors checks that restore-from picks the newest backup along a chain of clusters that were restored from
 // each other, and needs an explicit choice if the original cluster outlived its successor.
 func TestRestoreFromFollowsSuccessors(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	location := filepath.Join(t.TempDir(), "place")
 	// generation restores a cluster, checks and changes its data, backs it up, and stops it. It returns the cluster's ID.

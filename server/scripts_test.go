@@ -10,6 +10,7 @@ import (
 	"time"
 
 	lua "github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
@@ -110,6 +111,7 @@ func TestForwardedScripts(t *testing.T) {
 // TestScriptsOnEveryReplica checks that scripts that use random numbers and the time leave all three replicas identical, and that
 // followers run only read-only scripts, and only after READONLY.
 func TestScriptsOnEveryReplica(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	list := startThree(t, "enable-debug-command yes")
 	const work = `

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/servertest"
 )
 
@@ -130,6 +131,7 @@ func TestBroadcastsKeepNamesFromUsers(t *testing.T) {
 // TestScriptsTrackWhatTheyRead checks that the keys that a script reads are tracked for its client, whether the script runs on the event
 // loop, on a worker, in the log, in a transaction or forwarded.
 func TestScriptsTrackWhatTheyRead(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	t.Parallel()
 	nodes := startThree(t, "cluster-enabled no")
 	writer := nodes[0].dial()

@@ -65,6 +65,7 @@ const endsStuck = "LARDER_ENDS_STUCK"
 
 // TestWatchdogEndsTheProcess checks that a deadlock makes the process exit with a dump of all goroutines.
 func TestWatchdogEndsTheProcess(t *testing.T) {
+	long.Costly(t, "keeps dumping the goroutines of all tests")
 	if os.Getenv(endsStuck) != "" {
 		ts := start(t)
 		watchClosely(t, ts.Server, ts.exitDeadlocked)

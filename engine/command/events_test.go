@@ -158,6 +158,7 @@ func tables(t *testing.T) (names []string) {
 
 // Every write command causes an event somewhere in the tables, where it is compared with redis-server's.
 func TestEveryWriteHasEvents(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	o := newOracle(t)
 	for _, file := range tables(t) {
 		o.Table(file)

@@ -246,6 +246,7 @@ func TestSlotsAreNotLoadedWholeIfMemoryIsShort(t *testing.T) {
 
 // A follower loads the leader's hot keys, even if its front is full of other keys, and keeps them while others are loaded.
 func TestFollowerLoadsLeadersHotKeys(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	h := open(t, vfs.NewMem())
 	defer func() { h.close() }()
 	const n, hot, budget = 20_000, 1000, 512 << 10

@@ -748,6 +748,7 @@ func TestDetachPastSkipsExpiredKeys(t *testing.T) {
 
 // Eviction keeps the front within its budget, and all keys stay readable.
 func TestBudgetIsKept(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	const n, budget = 20_000, 1 << 20

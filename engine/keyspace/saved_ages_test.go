@@ -8,6 +8,7 @@ import (
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // rankBy turns on the tables for a preference, as a node does.
@@ -34,6 +35,7 @@ func (h *testKeyspace) loadAll() {
 
 // The oldest keys are in use. The next leader must know that, whether it was a follower or has restarted.
 func TestOrderOfUseSurvives(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	const keys, used = 4000, 1000
 	always := func() bool { return true }
 	for _, prefer := range []Preference{LeastRecent, LeastFrequent} {

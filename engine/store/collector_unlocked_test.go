@@ -9,10 +9,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // Whatever is committed while a pass copies without the lock, the pass neither undoes it nor loses a value.
 func TestCommitsDuringAnUnlockedPass(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	const keys = 6000
 	overwrite := func(t *testing.T, s *Store) {
 		checkpoint(t, s, 2, func(c *Checkpoint) {

@@ -196,6 +196,7 @@ func TestNarrowingAgreesWithPebblesFilters(t *testing.T) {
 }
 
 func TestDirectLookupsAgreeWithTheModel(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	const keys = 3000
 	rounds := long.Shrink(14, 5)
 	f := newDirectFixture(t, Options{FS: vfs.NewMem(), Dir: "db", TableSize: 32 << 10}, keys)

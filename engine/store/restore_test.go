@@ -112,6 +112,7 @@ func salvaged(t *testing.T, s *Store, want map[string]string) map[string]string 
 
 // A flipped bit costs at most the keys of a block, and a file at most those that it holds, although the tables overlap.
 func TestLossIsProportionalToTheDamage(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	fs := vfs.NewMem()
 	s := openWith(t, layeredOptions(fs))
 	want := writeLayers(t, s)

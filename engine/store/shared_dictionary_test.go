@@ -458,6 +458,7 @@ func checkSalvageNamesAllKeys(t *testing.T, s *Store, n int) {
 
 // E4: crash before every file operation while a store trains, recompresses, collects and erases.
 func TestCrashWhileSharingDictionaries(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	const keys = 200
 	w := &workload{states: map[uint64][]string{}}
 	fs, crashes := crashtest.Watch(vfs.NewCrashableMem(), w.progress)
@@ -496,6 +497,7 @@ func TestCrashWhileSharingDictionaries(t *testing.T) {
 
 // TestSharingMatchesModel mixes the operations that choose codecs and dictionaries at random.
 func TestSharingMatchesModel(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	const keys = 400
 	for seed := range uint64(long.Shrink(long.Or(30, 3), 1)) {
 		random, o := rand.New(rand.NewPCG(seed, 0)), sharingOptions(vfs.NewMem())

@@ -45,6 +45,7 @@ func changeRandomly(t *testing.T, s *Store, index uint64, random *rand.Rand) {
 
 // Random movements give the records of Pebble's iterator, also after read errors and beside checkpoints and compactions.
 func TestSweepIteratorMatchesPebble(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	merged := 0
 	for seed := range uint64(long.Shrink(long.Or(300, 40), 12)) {
 		random := rand.New(rand.NewPCG(seed, 0))

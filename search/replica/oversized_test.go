@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/search/budget"
 	"github.com/larder-db/larder/search/index"
 	"github.com/larder-db/larder/search/source"
@@ -86,6 +87,7 @@ func (s *shard) wantOutcomes(totals map[string]int) {
 }
 
 func TestOversizedDocumentFailsOnlyQueriesThatCouldMatchIt(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	for reason, body := range map[string]string{"words": manyWords(), "bytes": strings.Repeat("x", source.MaxIndexedBytes)} {
 		inBubble(t, reason, func(t *testing.T) {
 			const one, two = "\x00\x00\x80\x3f", "\x00\x00\x00\x40"

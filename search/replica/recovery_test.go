@@ -17,6 +17,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // newBuiltShard returns a shard whose indexes are complete and durable.
@@ -271,6 +272,7 @@ func migrate(from, to *shard, id uint64, ranges []keyspace.SlotRange, between fu
 }
 
 func TestMigrationMovesDocumentsAndDefinitions(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newBuiltShard(t), workload{newShard(t, 4), 20}
 		b.apply(0, command.SlotsArgs(command.SlotsDisown, 0, 0, []keyspace.SlotRange{{From: 0, To: keyspace.SlotCount - 1}}))

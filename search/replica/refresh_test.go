@@ -12,6 +12,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/search/budget"
 	"github.com/larder-db/larder/search/schema"
 	"github.com/larder-db/larder/search/vector"
@@ -30,6 +31,7 @@ func (s *shard) wantWait(name string, q Query) {
 }
 
 func TestQueriesContinueDuringAlter(t *testing.T) {
+	long.Costly(t, "takes over half a second of CPU time at its smallest size")
 	synctest.Test(t, func(t *testing.T) {
 		const docs = 3 * scanKeys
 		s := newShard(t, 1)
